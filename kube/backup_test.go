@@ -210,6 +210,6 @@ func TestStuckBackups(t *testing.T) {
 		{"invalid Restore", restore + "type: Running => type: Invalid", exitRefused, "restore/nightly cannot be deleted: it is invalid"},
 		{"Restore that does not begin", restore + "deletionTimestamp => creationTimestamp | type: Failed => type: Scheduled",
 			exitRefused, "has not handled restore/nightly"},
-		{"nothing", "deletionTimestamp => creationTimestamp", exitDone, "No Backup, Restore or scale-in is stuck"},
+		{"nothing", "deletionTimestamp => creationTimestamp", exitDone, "No store, scale-in, Backup or Restore is stuck"},
 	})
 }

@@ -2,11 +2,12 @@ package main
 
 import (
 	"context"
-	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"ebb/internal/text/humanize"
+	"ebb/pdclient"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
@@ -49,28 +50,36 @@ func (k *kube) check(ctx context.Context, args []string) error {
 		return err
 	}
 
-	v, err := k.readStores(ctx, c)
+	v, err := k.readSlots(ctx, c)
 	defer v.pd.close()
 
 	if err != nil {
 		return err
 	}
 
-	for _, s := range v.stores {
-		if s.pod != nil && s.pod.Name == name {
-			f := s.checkProcessEnded()
-			v.addEvidence(f, s)
-			k.adviseOnPod(f, s, c)
-
-			if err := k.printFinding("kube-check", f); err != nil {
-				return err
-			}
-
-			return resultCodes[f.Result]
-		}
+	s := v.findSlot(name)
+	if s == nil || s.pod == nil {
+		return usage(hint, "pod/%s is not a TiKV or TiFlash store of %s", name, c.Name)
 	}
 
-	return usage(hint, "pod/%s is not a TiKV or TiFlash store of %s", name, c.Name)
+	k.diagnose(ctx, v, pdclient.Sleep)
+
+	f := s.checkProcessEnded()
+	v.addEvidence(f, s)
+
+	switch explained := k.explain(s); {
+	case explained != nil && (v.pdErr == nil || s.isOnLostNode()):
+		f.State, f.Remediations = explained.State, explained.Remediations
+		f.Evidence = slices.Insert(f.Evidence, 0, startSentence(explained.Result)+": "+explained.Summary)
+	case f.Result == no && s.isKubeletReporting():
+		f.advise("delete the pod normally; if it remains, check its finalizers and the volume's events", k.deletePodCommand(s.pod, false))
+	}
+
+	if err := k.printFinding("kube-check", f); err != nil {
+		return err
+	}
+
+	return resultCodes[f.Result]
 }
 
 // Taints that mark a node as powered off. The cloud provider sets the first. An administrator sets the
@@ -82,7 +91,7 @@ const (
 
 // checkProcessEnded evaluates whether the process of the store's pod has ended. The result is yes only if
 // there is proof.
-func (s *store) checkProcessEnded() *finding {
+func (s *slot) checkProcessEnded() *finding {
 	f, node := newFinding("pod/"+s.pod.Name), s.pod.Spec.NodeName
 
 	switch {
@@ -105,7 +114,7 @@ func (s *store) checkProcessEnded() *finding {
 
 	case s.isKubeletReporting(): // a taint can predate the last boot of the node
 		return f.conclude(no,
-			"Not needed: the kubelet of %s is healthy. Delete the pod normally; the kubelet stops the process first.", node)
+			"Not needed: the kubelet of %s is healthy, and stops the process if the pod is deleted normally.", node)
 
 	case s.hasTaint(taintShutdown):
 		return f.conclude(yes, "Yes: the cloud provider reports that %s is shut down.", node)
@@ -119,9 +128,9 @@ func (s *store) checkProcessEnded() *finding {
 		"Cannot determine whether the process is running: %s has stopped reporting, but may still be up.", node)
 }
 
-func (s *store) isKubeletReporting() bool { return s.node != nil && s.nodeState() != silent }
+func (s *slot) isKubeletReporting() bool { return s.node != nil && s.nodeState() != silent }
 
-func (s *store) hasTaint(key string) bool {
+func (s *slot) hasTaint(key string) bool {
 	return find(s.node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == key }) != nil
 }
 
@@ -170,8 +179,13 @@ func deletionRequestedAt(pod *corev1.Pod) metav1.Time {
 }
 
 // addEvidence adds the state of the node, the store, its volumes and its pod to f.
-func (v *view) addEvidence(f *finding, s *store) {
-	switch node, ready := s.pod.Spec.NodeName, s.nodeReady(); {
+func (v *view) addEvidence(f *finding, s *slot) {
+	var node string
+	if s.pod != nil {
+		node = s.pod.Spec.NodeName
+	}
+
+	switch ready := readyCondition(s.node); {
 	case node == "":
 	case s.node == nil:
 		f.note("Node: %s is not in Kubernetes, or could not be read", node)
@@ -192,15 +206,19 @@ func (v *view) addEvidence(f *finding, s *store) {
 		f.note("PD: store %d is %s, last heartbeat %s ago", s.pd.ID, s.pd.StateName, humanize.Age(s.age))
 	}
 
-	for _, volume := range s.volumes {
-		f.note("Volume: %s%s", volume, prefixedList(", attached to ", volume.attachedTo))
+	for _, c := range s.claims {
+		f.note("Volume: %s%s", c, prefixedList(", attached to ", c.attachedTo))
 	}
 
 	if s.crash != nil {
 		f.note("Pod: %s", s.crash)
 	}
 
-	if s.pod.DeletionTimestamp != nil {
+	if s.crash != nil && s.crash.logErr != nil {
+		f.note("Could not read the log: %v", s.crash.logErr)
+	}
+
+	if s.isTerminating() {
 		f.note("Pod: being deleted for %s%s", formatSince(deletionRequestedAt(s.pod)), prefixedList(", held by ", s.pod.Finalizers))
 	}
 
@@ -216,40 +234,4 @@ func prefixedList(text string, names []string) string {
 	}
 
 	return text + strings.Join(names, ", ")
-}
-
-// adviseOnPod adds the next steps for the result in f. It suggests a force deletion only if the result is
-// yes.
-func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
-	const wait = "keep the pod and add a store: PD replaces the replicas of a store that is Down for 30 minutes"
-
-	scaleOut := k.scaleOutCommand(c, s.component)
-	node := s.pod.Spec.NodeName
-	local := find(s.volumes, func(v volume) bool { return v.host != "" })
-
-	switch {
-	case f.Result == no && s.isKubeletReporting() && s.crash != nil:
-		f.advise("a new pod would use the same volumes, so find out first why this one fails", k.selfCommand("stuck"))
-
-	case f.Result == no && s.isKubeletReporting():
-		f.advise("delete the pod normally; if it remains, check its finalizers and the volume's events",
-			k.kubectlCommand("delete pod %s", s.pod.Name))
-
-	case f.Result == no:
-		f.advise("keep the pod, and repair the kubelet or the network of "+node, "")
-		f.advise("if "+node+" must be removed, add a store first", scaleOut)
-
-	case local != nil:
-		f.advise(wait, scaleOut)
-		f.advise("a replacement cannot run elsewhere: volume "+local.claim+" exists only on "+local.host, "")
-
-	case f.Result == yes:
-		f.advise("force-delete the pod", k.kubectlCommand("delete pod %s --force --grace-period=0", s.pod.Name))
-
-	default:
-		f.advise(wait, scaleOut)
-		f.advise("or power off "+node+" (cloud console, IPMI), verify that it is off, and only then taint "+
-			"the node: Kubernetes then deletes its pods and detaches its volumes immediately",
-			fmt.Sprintf("%s taint nodes %s %s=nodeshutdown:NoExecute", k.kubectl, node, taintOutOfService))
-	}
 }

@@ -55,7 +55,7 @@ func (c *crash) isTombstone() bool {
 var fatalMessage = regexp.MustCompile(`(?m)\[FATAL\] \[[^]]*\] \[(.*?)\](?: \[thread_id=\d+\])?$`)
 
 // readCrash returns why the pod of s keeps failing, or nil if it does not.
-func (k *kube) readCrash(ctx context.Context, s *store) *crash {
+func (k *kube) readCrash(ctx context.Context, s *slot) *crash {
 	if s.pod == nil {
 		return nil
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	corev1 "k8s.io/api/core/v1"
 
 	"ebb/internal/cli/ui"
 	"ebb/internal/text/humanize"
@@ -52,6 +51,10 @@ type storeRow struct {
 	// HeartbeatAge is nil if PD has received no heartbeat.
 	HeartbeatAge *time.Duration `json:"heartbeat_age_ns,omitempty"`
 
+	// SlotState names the state of the pod and its store, as in the findings of stuck. It is "healthy" if they need nothing.
+	SlotState string `json:"slot_state"`
+	// Result is stuck, waiting or inconclusive. It is omitted if they need nothing.
+	Result  string `json:"result,omitempty"`
 	Problem string `json:"problem,omitempty"`
 }
 
@@ -61,18 +64,20 @@ func (k *kube) display(ctx context.Context, args []string) error {
 		return err
 	}
 
-	v, err := k.readStores(ctx, c)
+	v, err := k.readSlots(ctx, c)
 	defer v.pd.close()
 
 	if err != nil {
 		return err
 	}
 
+	k.diagnose(ctx, v, nil)
+
 	var table [][]ui.Cell
 
 	rows := []storeRow{}
-	for _, s := range v.stores {
-		row, cells := v.row(s)
+	for _, s := range v.slots {
+		row, cells := k.newRow(s)
 		rows = append(rows, row)
 		table = append(table, cells)
 	}
@@ -105,9 +110,8 @@ func (k *kube) display(ctx context.Context, args []string) error {
 		k.Err.Hang("note: ", fmt.Sprintf("PD also has %s of TidbCluster %s", cluster.StoresText(v.otherStores[name]), name))
 	}
 
-	isUnsettled := func(s *store) bool { return s.isLeaving() || s.condition() != conditionNone }
-	if v.pdErr == nil && slices.ContainsFunc(v.stores, isUnsettled) {
-		k.Hint("to check whether a scale-in is stuck: %s", k.selfCommand("stuck"))
+	if v.pdErr == nil && slices.ContainsFunc(rows, func(row storeRow) bool { return row.Result != "" }) {
+		k.Hint("for the causes and the next steps: %s", k.selfCommand("stuck"))
 	}
 
 	return cmp.Or(err, v.pdErr)
@@ -116,6 +120,7 @@ func (k *kube) display(ctx context.Context, args []string) error {
 // stateStyles maps node states and store states to colors.
 var stateStyles = map[string]ui.Style{
 	silent:                    ui.Red,
+	deleted:                   ui.Red,
 	"NotReady":                ui.Red,
 	cluster.StateUp:           ui.Green,
 	cluster.StateDown:         ui.Red,
@@ -124,16 +129,25 @@ var stateStyles = map[string]ui.Style{
 	cluster.StateTombstone:    ui.Yellow,
 }
 
-// row returns the JSON object and the table cells for a store.
-func (v *view) row(s *store) (row storeRow, cells []ui.Cell) {
-	row = storeRow{NodeState: s.nodeState(), Problem: v.problem(s)}
+// newRow returns the JSON object and the table cells for a slot.
+func (k *kube) newRow(s *slot) (row storeRow, cells []ui.Cell) {
+	row = storeRow{Pod: s.name, NodeState: s.nodeState(), SlotState: classify(s).name, Problem: s.describeProblem()}
 
-	if s.pod != nil {
-		row.Pod, row.Node = s.pod.Name, s.pod.Spec.NodeName
+	if f := k.explain(s); f != nil {
+		row.Result = f.Result
 	}
 
-	for _, volume := range s.volumes {
-		row.Volumes = append(row.Volumes, volume.String())
+	if s.pod != nil {
+		row.Node = s.pod.Spec.NodeName
+	}
+
+	for _, c := range s.claims {
+		row.Volumes = append(row.Volumes, c.String())
+	}
+
+	problem := row.Problem
+	if problem != "" && row.Result != "" {
+		problem = row.Result + ": " + problem
 	}
 
 	var id, regions, heartbeat string
@@ -156,46 +170,26 @@ func (v *view) row(s *store) (row storeRow, cells []ui.Cell) {
 		ui.Text("State", 0, row.State).WithStyle(stateStyles[row.State]),
 		ui.Number("Regions", 0, regions),
 		ui.Number("Heartbeat", 2, heartbeat),
-		ui.Text("Problem", 0, row.Problem).WithMinWidth(20).Optional(),
+		ui.Text("Problem", 0, problem).WithMinWidth(20).Optional(),
 	}
 }
 
-// problem returns the text of the Problem column, or "" if the store has no problem.
-func (v *view) problem(s *store) string {
-	switch condition := s.condition(); {
-	case s.pod == nil && s.alive:
-		return "has no pod here, but its process is alive"
-	case s.pod == nil:
-		return "has no pod here"
-	case s.pod.Spec.NodeName == "":
-		return "pod is not scheduled: " + cmp.Or(podCondition(s.pod, corev1.PodScheduled).Message, "no reason given")
-
-	case v.pdErr != nil:
+// describeProblem returns the text of the Problem column, or "" if the slot has no problem.
+func (s *slot) describeProblem() string {
+	switch row := classify(s); {
+	case row.problem != "", row.actor == byNobody:
+		return row.problem
+	case s.schedulerMessage() != "":
+		return "pod is not scheduled: " + s.schedulerMessage()
+	case s.view.pdErr != nil:
 		return ""
-	case condition == conditionMislabelled:
-		return "TiDB Operator does not know the store ID"
-	case condition == conditionDrained:
-		return "waiting for TiDB Operator to remove the pod"
-	case condition == conditionKeptOffline:
-		return "is Offline, but the spec keeps the pod"
-	case condition == conditionKeptTombstone:
-		return "is Tombstone, but the spec keeps the pod"
-	case condition == conditionJoining:
-		return "the pod has not registered a new store yet"
-
 	case s.crash != nil:
 		return s.crash.String()
-	case s.pd == nil:
-		return "PD has no store for this pod"
-	case !s.alive:
+	case s.hasStore():
 		return "no heartbeat for " + humanize.Age(s.age)
-	case s.nodeState() == silent:
-		return "the kubelet is not reporting, but the store is alive"
-	case s.pd.Leaving():
-		return "is being scaled in: " + humanize.CountWithNoun(s.pd.RegionCount, "Region") + " remaining"
 	}
 
-	return ""
+	return "PD has no store for this pod"
 }
 
 // clusterRef identifies the cluster. It has no ID if PD could not be read.

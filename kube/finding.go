@@ -15,13 +15,16 @@ type finding struct {
 	// Result is yes, no or inconclusive for a check, and stuck or waiting for an unfinished operation.
 	Result string `json:"result"`
 
+	// State names the state of a pod and its store, such as "volume-stranded". It is omitted for other objects.
+	State string `json:"state,omitempty"`
+
 	// Summary is the conclusion in one or two sentences.
 	Summary string `json:"summary"`
 
 	// Evidence lists the facts that support the conclusion.
 	Evidence []string `json:"evidence,omitempty"`
 
-	// Remediations lists the suggested steps, the best first.
+	// Remediations lists the suggested steps, in order. One that starts with "or" is an alternative.
 	Remediations []step `json:"remediations,omitempty"`
 }
 

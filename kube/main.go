@@ -1,4 +1,4 @@
-// Command ebb-kube explains what blocks a TiDB cluster on Kubernetes: stuck scale-ins, pods on unreachable
+// Command ebb-kube explains what blocks a TiDB cluster on Kubernetes: failed stores, stuck scale-ins, pods on unreachable
 // nodes, and Backups that cannot be deleted. The only change that it makes in Kubernetes is to remove the
 // finalizer of a Backup.
 //

@@ -49,9 +49,10 @@ var (
 
 // Labels that both operator versions use.
 const (
-	storeIDLabel = "tidb.pingcap.com/store-id" // on the pod of a store
-	backupLabel  = "tidb.pingcap.com/backup"   // on jobs and their pods
-	restoreLabel = "tidb.pingcap.com/restore"
+	storeIDLabel   = "tidb.pingcap.com/store-id" // on the pod of a store
+	clusterIDLabel = "tidb.pingcap.com/cluster-id"
+	backupLabel    = "tidb.pingcap.com/backup" // on jobs and their pods
+	restoreLabel   = "tidb.pingcap.com/restore"
 )
 
 // eachOperator calls read for both operator versions, and fails if neither is installed. A Forbidden error
@@ -80,7 +81,7 @@ type tidbCluster struct {
 
 	Spec struct {
 		Paused        bool
-		SuspendAction struct{ SuspendCompute bool }
+		SuspendAction suspendAction
 		TLSCluster    struct{ Enabled bool }
 
 		// The other fields exist only in 1.x.
@@ -91,7 +92,7 @@ type tidbCluster struct {
 		AcrossK8s     bool
 	}
 
-	Status struct{ TiKV, TiFlash componentStatus } // 1.x
+	Status struct{ TiKV, TiFlash, PD, TiProxy componentStatus } // 1.x
 
 	operator *operator
 }

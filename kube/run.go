@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/analysis/advice"
+	"ebb/pdclient/cluster"
 )
 
 // runnable lists the ebb commands that run supports.
@@ -30,15 +33,17 @@ and deletes the local copy afterwards.
 
 Supported commands:
   ` + runnable + `
-ebb exits with the exit code of the command.
+ebb exits with the exit code of the command. The name of a pod selects its store.
+
+scale-in replaces a store whose pod the spec keeps. Once the store is Tombstone, ebb
+prints the commands that give the pod new claims. It deletes no claim and no pod itself.
+With TiDB Operator 2, ebb only runs the checks, and prints that operator's own way.
 
 Other tasks take these steps on Kubernetes:
 
   Remove the last pod    Reduce the replicas. TiDB Operator 1.x removes the pod with the
                          highest number, even if another pod has the failed store.
-  Replace another store  Run check for the store. If it passes, run pd-ctl store delete.
-                         Once the store is Tombstone, ebb kube stuck shows the next step.
-  Cancel a scale-in      Restore the replicas, then run cancel-offline for the store.
+  Cancel that            Restore the replicas, then run cancel-offline for the store.
   Delete old data        Delete the claims of a removed pod if orphans finds no peers.
   Stop a store           See ebb kube check --help.
   Add or start a pod     Edit the cluster, or check the pod with kubectl describe.
@@ -46,7 +51,7 @@ Other tasks take these steps on Kubernetes:
   Repair PD              Use pd-ctl health, etcdctl or pd-recover.
   Recover a majority     Keep all volumes, and see "Online Unsafe Recovery" in the
                          documentation of TiDB.`,
-		Example: k.examples("run basic -n tidb -- diagnose", "run basic -n tidb -- orphans -o json"),
+		Example: k.examples("run basic -n tidb -- diagnose", "run basic -n tidb -- scale-in -N basic-tikv-2 --wait"),
 		Args:    cobra.MinimumNArgs(2),
 		RunE:    k.withConnection(k.run),
 	}
@@ -60,6 +65,10 @@ func (k *kube) run(ctx context.Context, args []string) error {
 	if !slices.Contains(advice.KubeCommands(), words[0]) {
 		return usage("use one of: "+runnable+"; for other tasks, see "+k.self+" run --help",
 			"ebb %s is not supported on Kubernetes", words[0])
+	}
+
+	if needsSlots(words) && (hasFlag(words, "--help") || hasFlag(words, "-h")) { // it skips the checks, so nothing else may run
+		words = []string{words[0], "--help"}
 	}
 
 	if words[0] == "orphans" && slices.Contains(words, "script") {
@@ -77,23 +86,63 @@ func (k *kube) run(ctx context.Context, args []string) error {
 		return err
 	}
 
-	if words[0] == string(advice.CancelOffline) {
-		if err := k.checkCancellation(ctx, c, words[1:]); err != nil {
-			return err
-		}
+	v := &view{cluster: c}
+
+	// The other commands must also run while PD has no leader.
+	if needsSlots(words) {
+		v, err = k.readSlots(ctx, c)
+	} else {
+		err = k.connectPD(ctx, c, &v.pd)
 	}
 
-	var pd tunnel
-	defer pd.close()
+	defer v.pd.close()
 
-	if err := k.connectPD(ctx, c, &pd); err != nil {
+	if err := cmp.Or(err, v.pdErr); err != nil {
 		return err
 	}
 
-	child := exec.CommandContext(context.WithoutCancel(ctx), path, pd.addConnectionFlags(words)...)
-	child.Env = append(os.Environ(), advice.KubeRunVariable+"="+k.runPrefix(c))
+	if words, err = k.translatePodNames(v, words); err != nil {
+		return err
+	}
 
-	err = k.runChild(child)
+	runEbb := func(words ...string) error { return k.runEbb(ctx, v, path, words) }
+
+	switch action := advice.Action(words[0]); {
+	case hasFlag(words, "--help"):
+
+	case action == advice.ScaleIn:
+		return k.replace(ctx, v, words, runEbb)
+
+	case action == advice.CancelOffline:
+		if err := k.checkCancellation(v, words); err != nil {
+			return err
+		}
+
+	case action == advice.Watch:
+		if err := runEbb(words...); err != nil {
+			return err
+		}
+
+		return k.printTombstones(ctx, c, words)
+	}
+
+	return runEbb(words...)
+}
+
+// needsSlots reports whether a command line changes the state of a store, or can name a pod.
+func needsSlots(words []string) bool {
+	line := strings.Join(words, " ")
+
+	return words[0] == string(advice.ScaleIn) || words[0] == string(advice.CancelOffline) ||
+		strings.Contains(line, "-"+tikv+"-") || strings.Contains(line, "-"+tiflash+"-")
+}
+
+// runEbb runs the program at path against the PD of a view.
+func (k *kube) runEbb(ctx context.Context, v *view, path string, words []string) error {
+	child := exec.CommandContext(context.WithoutCancel(ctx), path, v.pd.addConnectionFlags(slices.Clone(words))...)
+	child.Env = append(os.Environ(), advice.KubeRunVariable+"="+k.runPrefix(v.cluster))
+
+	err := k.runChild(child)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
 		return silentExit(exit.ExitCode())
 	}
@@ -101,56 +150,104 @@ func (k *kube) run(ctx context.Context, args []string) error {
 	return err
 }
 
-// runPrefix returns the start of a command line that runs an ebb command on c.
-func (k *kube) runPrefix(c *tidbCluster) string { return k.selfCommand("run "+c.Name) + " --" }
+// selectingWord matches a word that can name stores. Its groups are a flag that is joined to its value, and the names.
+var selectingWord = regexp.MustCompile(`^(--node=|--store=|-[a-z]*N=?)?([^-].*)$`)
 
-// checkCancellation refuses the arguments of a cancel-offline unless the spec keeps the pod of every named store.
-// Otherwise TiDB Operator would take the store offline again.
-func (k *kube) checkCancellation(ctx context.Context, c *tidbCluster, args []string) error {
-	parser := &cobra.Command{FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
-	names := parser.Flags().StringSliceP("node", "N", nil, "")
-	isHelp := parser.Flags().BoolP("help", "h", false, "")
-	hint := "specify a store ID with -N; to list the stores: " + k.selfCommand("display "+c.Name)
+// translatePodNames replaces the names of pods in a command line. A node becomes an address, and not an ID, so that ebb
+// notices if a repeated command reaches the next store of the pod.
+func (k *kube) translatePodNames(v *view, words []string) ([]string, error) {
+	words = slices.Clone(words)
 
-	switch err := parser.ParseFlags(args); {
-	case err != nil:
-		return usage(hint, "%w", err)
-	case *isHelp:
-		return nil
-	case len(*names) == 0:
-		return usage(hint, "no store given")
+	for i := 1; i < len(words); i++ {
+		match := selectingWord.FindStringSubmatch(words[i])
+		if match == nil {
+			continue
+		}
+
+		flag := strings.TrimSuffix(cmp.Or(match[1], words[i-1]), "=")
+		isNode := flag == "--node" || strings.HasPrefix(flag, "-") && strings.HasSuffix(flag, "N")
+		isID := flag == "--store" || flag == "store"
+		names := strings.Split(match[2], ",")
+
+		for j, name := range names {
+			switch s := v.findSlot(strings.TrimPrefix(name, "pod/")); {
+			case s == nil, !isNode && !isID:
+			case s.pd == nil:
+				return nil, usage("see "+k.selfCommand("stuck"), "PD has no store for %s", s)
+			case isID:
+				names[j] = s.pd.ID.String()
+			default:
+				names[j] = s.pd.Address
+			}
+		}
+
+		words[i] = match[1] + strings.Join(names, ",")
 	}
 
-	v, err := k.readStores(ctx, c)
-	defer v.pd.close()
+	return words, nil
+}
 
-	if err := errors.Join(err, v.pdErr, v.specErr); err != nil {
-		return err
+// selectSlots returns the slots that -N names in a command line.
+func (k *kube) selectSlots(v *view, words []string) (selected []*slot, _ error) {
+	parser := &cobra.Command{FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
+	names := parser.Flags().StringSliceP("node", "N", nil, "")
+	parser.Flags().BoolP("help", "h", false, "") // the value of an unknown flag, as in -i/home/key, can have this letter
+	hint := "specify a pod or a store ID with -N; to list them: " + k.selfCommand("display "+v.cluster.Name)
+
+	switch err := parser.ParseFlags(words[1:]); {
+	case err != nil:
+		return nil, usage(hint, "%w", err)
+	case len(*names) == 0:
+		return nil, usage(hint, "no store given")
+	case v.specErr != nil:
+		return nil, v.specErr
 	}
 
 	for _, name := range *names {
-		i := slices.IndexFunc(v.stores, func(s *store) bool {
-			return s.pod != nil && s.pd != nil && slices.Contains([]string{s.pd.ID.String(), s.pd.Address}, name)
-		})
-		if i < 0 {
-			return usage(hint, "no pod of %s has the store %q", c.Name, name)
-		}
+		i := slices.IndexFunc(v.slots, func(s *slot) bool { return s.pd != nil && (name == s.pd.ID.String() || name == s.pd.Address) })
+		isGone := func(record cluster.Store) bool { return record.Gone() && name == record.ID.String() }
 
-		switch s := v.stores[i]; {
-		case s.isTombstone():
-			return fail(exitRefused, "for the next step: "+k.selfCommand("stuck"), "store %d is Tombstone and cannot be set Up again", s.pd.ID)
-		case s.intent != intentKeep:
-			return fail(exitRefused, k.adviseKeeping(c, s),
-				"the spec does not keep store %d of pod/%s, so TiDB Operator would take it offline again", s.pd.ID, s.pod.Name)
+		switch {
+		case i >= 0:
+			selected = append(selected, v.slots[i])
+		case !slices.ContainsFunc(v.snap.Stores, isGone): // ebb changes nothing for a Tombstone store
+			return nil, usage(hint, "no pod of %s has the store %q", v.cluster.Name, name)
 		}
 	}
 
-	return nil
+	return selected, nil
+}
+
+// runPrefix returns the start of a command line that runs an ebb command on c.
+func (k *kube) runPrefix(c *tidbCluster) string { return k.selfCommand("run "+c.Name) + " --" }
+
+// checkCancellation refuses a cancel-offline if TiDB Operator would take a named store offline again.
+func (k *kube) checkCancellation(v *view, words []string) error {
+	selected, err := k.selectSlots(v, words)
+
+	for _, s := range selected {
+		switch {
+		case s.isTombstone():
+			return fail(exitRefused, "for the next step: "+k.selfCommand("stuck"), "store %d is Tombstone and cannot be set Up again", s.pd.ID)
+		case s.intent != intentKeep && s.isManaged():
+			return fail(exitRefused, k.adviseKeeping(v.cluster, s),
+				"the spec does not keep store %d of %s, so TiDB Operator would take it offline again", s.pd.ID, s)
+		}
+	}
+
+	return err
+}
+
+// isManaged reports whether TiDB Operator acts on the store of the slot.
+func (s *slot) isManaged() bool {
+	return s.pod != nil || s.instance != nil || s.intent == intentReplace
 }
 
 // adviseKeeping returns a hint on how to make the spec keep the store.
-func (k *kube) adviseKeeping(c *tidbCluster, s *store) string {
+func (k *kube) adviseKeeping(c *tidbCluster, s *slot) string {
 	switch {
+	case s.instance != nil && s.instance.DeletionTimestamp != nil:
+		return "the deletion of an instance cannot be cancelled; to see the progress: " + k.selfCommand("stuck")
 	case c.operator != operator1:
 		return "first raise the replicas of its group"
 	case s.intent == intentReplace:

@@ -16,17 +16,18 @@ import (
 )
 
 // fivePods is a cluster whose spec keeps all of its five pods. Pod N has store N+1.
-var fivePods = strings.NewReplacer("replicas: 2", "replicas: 5", "claimName: tikv-", "claimName: data-basic-tikv-").
-	Replace(basic + storePod(0, 1, 1) + storePod(1, 1, 2) + storePod(2, 1, 3) + storePod(3, 1, 4) + storePod(4, 1, 5))
+var fivePods = strings.Replace(basic, "replicas: 2", "replicas: 5", 1) +
+	storePod(0, 1, 1) + storePod(1, 1, 2) + storePod(2, 1, 3) + storePod(3, 1, 4) + storePod(4, 1, 5)
 
 // Edits of fivePods.
 var (
-	fourReplicas = edit{"replicas: 5", "replicas: 4"}
-	asTiFlash    = edit{"tikv", "tiflash"}
-	unlabelled   = edit{`store-id: "3"`, `store-id: ""`}
-	pod2Crashes  = edit{
-		"data-basic-tikv-2}}]\nstatus: {",
-		"data-basic-tikv-2}}]\nstatus: {containerStatuses: [{name: tikv, restartCount: 40, state: {waiting: {reason: CrashLoopBackOff}}}], ",
+	fourReplicas  = edit{"replicas: 5", "replicas: 4"}
+	asTiFlash     = edit{"tikv", "tiflash"}
+	unlabelled    = edit{`store-id: "3"`, `store-id: ""`}
+	node1IsSilent = edit{`status: "True"`, "status: Unknown"}
+	pod2Crashes   = edit{
+		"tikv-basic-tikv-2}}]\nstatus: {",
+		"tikv-basic-tikv-2}}]\nstatus: {containerStatuses: [{name: tikv, restartCount: 40, state: {waiting: {reason: CrashLoopBackOff}}}], ",
 	}
 )
 
@@ -67,8 +68,10 @@ func (w *fixture) serveLog(message string) {
 // The store of pod 2 is Tombstone.
 func TestTombstoneStoreOfAMiddlePod(t *testing.T) {
 	const (
-		replace    = "kubectl -n tidb delete pvc/data-basic-tikv-2 pod/basic-tikv-2"
-		isRemoving = "is removing"
+		replace     = `echo '{"preconditions":{"uid":"claim-2"}}' | kubectl delete --raw /api/v1/namespaces/tidb/persistentvolumeclaims/tikv-basic-tikv-2 -f -`
+		isRemoving  = "is removing"
+		copyOfClaim = `{apiVersion: v1, kind: PersistentVolumeClaim, spec: {volumeName: copy}, metadata: {name: rescue-tikv-basic-tikv-2, ` +
+			`namespace: tidb, labels: {app.kubernetes.io/instance: basic}, creationTimestamp: "2020-01-01T00:00:00Z"}}`
 		noNewStore = "has not registered a new store"
 	)
 
@@ -88,7 +91,7 @@ func TestTombstoneStoreOfAMiddlePod(t *testing.T) {
 	}, {
 		name:  "while the last pod is to go",
 		edits: []edit{fourReplicas},
-		want:  expectation{code: exitRefused, has: []string{replace, "The spec removes pod/basic-tikv-4"}, lacks: []string{isRemoving}},
+		want:  expectation{code: exitRefused, has: []string{replace, "pod/basic-tikv-4"}, lacks: []string{isRemoving}},
 	}, {
 		name:  "with a shared volume",
 		edits: []edit{{"volumes: [", "volumes: [{name: b, persistentVolumeClaim: {claimName: nfs}}, "}},
@@ -97,15 +100,35 @@ func TestTombstoneStoreOfAMiddlePod(t *testing.T) {
 		name:     "TiFlash",
 		edits:    []edit{pod2Crashes, asTiFlash},
 		fatalLog: "store is tombstone",
-		want:     expectation{code: exitRefused, has: []string{"delete pvc/data-basic-tiflash-2 pod/"}, lacks: []string{isRemoving}},
+		want:     expectation{code: exitRefused, has: []string{"persistentvolumeclaims/tiflash-basic-tiflash-2", "pods/basic-tiflash-2"}, lacks: []string{isRemoving}},
 	}, {
 		name:     "new pod on the old volume",
 		edits:    []edit{pod2Crashes, unlabelled},
 		fatalLog: "store is tombstone",
 		want:     expectation{code: exitRefused, has: []string{replace}, lacks: []string{isRemoving}},
 	}, {
-		name:  "new pod",
-		edits: []edit{unlabelled},
+		name:  "lost node",
+		edits: []edit{node1IsSilent},
+		want:  expectation{code: exitRefused, has: []string{replace, `{"preconditions":{"uid":"pod-2"},"gracePeriodSeconds":0}`}},
+	}, {
+		name:  "unreadable log",
+		edits: []edit{pod2Crashes},
+		want:  expectation{code: exitInconclusive, lacks: []string{"delete"}},
+	}, {
+		name:  "with a copy of the claim",
+		edits: []edit{{"spec: {volumeName: pv-2}", "spec: {volumeName: pv-2}\n---\n" + copyOfClaim}},
+		want:  expectation{code: exitRefused, has: []string{replace}, lacks: []string{"rescue"}},
+	}, {
+		name:  "another cluster has the same instance label",
+		edits: []edit{{"name: basic-tikv-2", "name: other-tikv-2"}, {"tikv-basic-tikv-2", "tikv-other-tikv-2"}},
+		want:  expectation{code: exitDone, lacks: []string{"other-tikv"}},
+	}, {
+		name:  "another PD",
+		edits: []edit{{`store-id: "3"`, `store-id: "3", tidb.pingcap.com/cluster-id: "77"`}},
+		want:  expectation{code: exitInconclusive, lacks: []string{"delete"}},
+	}, {
+		name:  "new claim",
+		edits: []edit{{`claim-2, creationTimestamp: "2020`, `claim-2, creationTimestamp: "2100`}},
 		want:  expectation{code: exitDone, has: []string{noNewStore}, lacks: []string{"delete"}},
 	}, {
 		name:     "new volume",
@@ -118,8 +141,8 @@ func TestTombstoneStoreOfAMiddlePod(t *testing.T) {
 		want:  expectation{code: exitDone, has: []string{"is removing pod/basic-tikv-2"}, lacks: []string{"basic-tikv-4"}},
 	}, {
 		name:  "being replaced",
-		edits: []edit{{"annotations: {}", `annotations: {tidb.pingcap.com/replace-volume: "true"}`}},
-		want:  expectation{code: exitDone, has: []string{isRemoving}},
+		edits: []edit{{"\"3\"}\n  annotations: {", "\"3\"}\n  annotations: {" + replaceVolumeAnnotation + `: "true"`}},
+		want:  expectation{code: exitDone, has: []string{"is replacing the store"}, lacks: []string{"delete"}},
 	}} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -154,10 +177,15 @@ func (w *fixture) firstRegion() cluster.RegionID {
 	return 0
 }
 
-func TestCancellingNeedsASpecThatKeepsThePod(t *testing.T) {
+// installEbb puts a program in place of ebb that prints its command line.
+func installEbb(t *testing.T, exitCode int) {
 	programs := t.TempDir()
 	t.Setenv("PATH", programs+":"+os.Getenv("PATH"))
-	check(t, os.WriteFile(programs+"/ebb", []byte("#!/bin/sh\necho started $EBB_KUBE_RUN $*"), 0o700))
+	check(t, os.WriteFile(programs+"/ebb", fmt.Appendf(nil, "#!/bin/sh\necho started $EBB_KUBE_RUN $*; exit %d", exitCode), 0o700))
+}
+
+func TestCancellingNeedsASpecThatKeepsThePod(t *testing.T) {
+	installEbb(t, 0)
 
 	w := newFivePods(t, fourReplicas)
 	w.setState(5, cluster.Offline)
@@ -173,8 +201,7 @@ func TestCancellingNeedsASpecThatKeepsThePod(t *testing.T) {
 
 	w = newFivePods(t)
 	w.setState(5, cluster.Offline)
-	w.run(exitDone, "display", "is Offline, but the spec keeps the pod")
-	w.run(exitRefused, "stuck", "Store 5 is Offline, but the spec keeps pod/basic-tikv-4", cancel)
+	w.run(exitDone, "stuck", "Store 5 of pod/basic-tikv-4 is Offline", "The spec keeps the pod", cancel)
 	w.run(exitDone, strings.TrimPrefix(cancel, "ebb kube "), "started "+cancel)
 
 	w.setState(5, cluster.Tombstone)
@@ -183,7 +210,7 @@ func TestCancellingNeedsASpecThatKeepsThePod(t *testing.T) {
 
 func TestScaleInThatWasRevertedDuringTheEviction(t *testing.T) {
 	w := newFivePods(t, edit{"annotations: {}", `annotations: {tidb.pingcap.com/scale-in-time: "2026-05-01T02:00:00Z"}`})
-	w.run(exitDone, "stuck", "No Backup, Restore or scale-in")
+	w.run(exitDone, "stuck", "No store, scale-in")
 
 	check(t, w.client().AddEvictLeader(t.Context(), 5))
 	w.run(exitRefused, "stuck", "/pd-ctl scheduler remove evict-leader-scheduler-5")
@@ -213,7 +240,7 @@ func TestExtraPodAfterAFailover(t *testing.T) {
 		name:   "still down",
 		edits:  []edit{failover},
 		isDown: true,
-		want:   expectation{code: exitDone, has: []string{"Only 3 of the first 4 pods"}},
+		want:   expectation{code: exitRefused, has: []string{"A failover has added a pod", "scale-in -N 3 --wait"}, lacks: []string{"patch"}},
 	}, {
 		name:  "recovering",
 		edits: []edit{failover, {"replicas: 4", "replicas: 4, recoverFailover: true"}},
@@ -247,11 +274,11 @@ func TestPodWhoseClaimWasDeleted(t *testing.T) {
 
 	w.serveLog("failed to start node: duplicated store address: id:9 , already registered by id:3 ")
 	w.run(exitDone, "display", reason)
-	w.run(exitRefused, "check basic-tikv-2", reason, "ebb kube stuck", "!delete pod")
-	w.run(exitRefused, "stuck", reason, "-- check -N 3", "kubectl -n tidb exec svc/basic-pd -c pd -- /pd-ctl store delete 3")
+	w.run(exitRefused, "check basic-tikv-2", reason, "!delete --raw")
+	w.run(exitRefused, "stuck", reason, "The claim stays", "-- scale-in -N 3 --wait", "!delete")
 
 	w.setState(3, cluster.Offline)
-	w.run(exitRefused, "stuck", "wait until store 3 is Tombstone", "!cancel-offline")
+	w.run(exitDone, "stuck", "watch -N 3", "!cancel-offline")
 }
 
 func TestClustersThatSharePD(t *testing.T) {
@@ -262,7 +289,7 @@ kind: TidbCluster
 metadata: {name: extra, namespace: tidb}
 spec: {cluster: {name: basic}, tikv: {replicas: 1}}`
 
-	w := newFixture(t, fivePods+pdPod+extra+strings.NewReplacer("basic", "extra", "v-0", "v-00").Replace(storePod(0, 1, 6)))
+	w := newFixture(t, fivePods+pdPod+extra+strings.NewReplacer("basic", "extra", "pv-0", "pv-00").Replace(storePod(0, 1, 6)))
 	w.addFiveStores()
 	w.pd.AddStores(6, 7)
 	w.kube.config = startPortForwardServer(t, strings.TrimPrefix(w.pd.URLs()[0], "http://"))
@@ -273,7 +300,147 @@ spec: {cluster: {name: basic}, tikv: {replicas: 1}}`
 
 	w.run(exitDone, "--pd= display extra", "extra uses the PD of TidbCluster tidb/basic", "!has no pod")
 	w.run(exitDone, "display basic", "store 6 of TidbCluster tidb/extra", "store 7 of TidbCluster other/basic", "!has no pod")
-	w.run(exitDone, "stuck", "No Backup, Restore or scale-in")
+	w.run(exitDone, "stuck", "No store, scale-in")
 
 	newFixture(t, extra).run(exitUnreachable, "--pd= display", "uses the PD of TidbCluster tidb/basic", "--pd")
+}
+
+const address3 = "basic-tikv-2.basic-tikv-peer.tidb.svc:20160"
+
+func TestPodNamesSelectStores(t *testing.T) {
+	installEbb(t, 0)
+
+	w := newFivePods(t)
+
+	for words, want := range map[string]string{
+		"check -N basic-tikv-2":              "check -N " + address3,
+		"watch --node=1,pod/basic-tikv-2":    "watch --node=1," + address3,
+		"cancel-offline -yNbasic-tikv-2":     "cancel-offline -yN" + address3,
+		"region --store basic-tikv-2":        "region --store 3",
+		"store basic-tikv-2":                 "store 3",
+		"tune -N 1 --reason basic-tikv-2":    "--reason basic-tikv-2",
+		"scale-in -N basic-tikv-2 --dry-run": "scale-in -N " + address3,
+	} {
+		w.run(exitDone, "run basic -- "+words, want+" ")
+	}
+}
+
+func TestScaleInReplacesOnlyAStoreThatTheSpecKeeps(t *testing.T) {
+	installEbb(t, 0)
+
+	hostDown := edit{"replicas: 5}}", "replicas: 5}}\n" + `status: {tikv: {failureStores: {"3": {podName: basic-tikv-2, hostDown: true}}}}`}
+	autoRecovery := edit{"{name: basic,", `{name: basic, annotations: {` + autoRecoveryAnnotation + `: "true"},`}
+	upgrade := edit{"replicas: 5}}", "replicas: 5}}\nstatus: {tikv: {phase: Upgrade}}"}
+	started := expectation{code: exitDone, has: []string{"started"}}
+	refused := func(code int, text string) expectation {
+		return expectation{code: code, has: []string{text}, lacks: []string{"started"}}
+	}
+
+	for _, tc := range []struct {
+		name, flags string
+		edits       []edit
+		dead        []cluster.StoreID
+		want        expectation
+	}{
+		{name: "alive", flags: "-N basic-tikv-2 --wait", want: started},
+		{name: "dead", flags: "-N 3", dead: []cluster.StoreID{3}, want: started},
+		{name: "removed by the spec", flags: "-N 5", edits: []edit{fourReplicas}, want: refused(exitRefused, "the spec removes pod/basic-tikv-4")},
+		{name: "dead targets", flags: "-N 3", dead: []cluster.StoreID{1, 2, 3}, want: refused(exitRefused, `"replicas":6`)},
+		{name: "targets leave, too", flags: "-N 1,2,3", want: refused(exitRefused, `"replicas":6`)},
+		{name: "host down", flags: "-N 3", edits: []edit{hostDown}, dead: []cluster.StoreID{3}, want: started},
+		{
+			name: "automatic recovery", flags: "-N 3", edits: []edit{hostDown, autoRecovery}, dead: []cluster.StoreID{3},
+			want: refused(exitRefused, "is to replace the volumes"),
+		},
+		{name: "recovered host", flags: "-N 3", edits: []edit{hostDown, autoRecovery}, want: refused(exitRefused, "is to replace the volumes")},
+		{name: "a value with an h", flags: "-N 5 -i/home/key", edits: []edit{fourReplicas}, want: refused(exitRefused, "the spec removes")},
+		{name: "help", flags: "-N 5 --reason -h", want: expectation{has: []string{"scale-in --help"}, lacks: []string{"-N 5"}}},
+		{name: "upgrade", flags: "-N 3", edits: []edit{upgrade}, want: refused(exitRefused, "upgrade")},
+		{name: "prune", flags: "-N 3 --prune", want: refused(exitUsage, "--prune is not supported")},
+		{name: "rate", flags: "-N 3 --rate=5", want: refused(exitUsage, "--rate is not supported")},
+		{name: "no store", flags: "--wait", want: refused(exitUsage, "no store given")},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			w := newFivePods(t, tc.edits...)
+			for _, id := range tc.dead {
+				w.pd.Silence(id, time.Hour)
+			}
+
+			w.expect("run basic -- scale-in "+tc.flags, tc.want)
+		})
+	}
+}
+
+func TestWaitEndsWithTheCommandsForTheClaimAndThePod(t *testing.T) {
+	installEbb(t, 0)
+
+	w := newFivePods(t)
+	w.setState(3, cluster.Tombstone)
+
+	for _, words := range []string{"scale-in -N basic-tikv-2 --wait", "watch", "scale-in -N 3 --wait -o json"} {
+		w.run(exitDone, "run basic -- "+words, "persistentvolumeclaims/tikv-basic-tikv-2", "pods/basic-tikv-2")
+	}
+}
+
+func TestOperator2ReplacesAnInstanceOnlyAfterTheChecks(t *testing.T) {
+	const manifest = `
+{apiVersion: core.pingcap.com/v1alpha1, kind: Cluster, metadata: {name: basic, namespace: tidb}}
+---
+{apiVersion: core.pingcap.com/v1alpha1, kind: TiKV, metadata: {name: kv-abc, namespace: tidb, labels: {pingcap.com/cluster: basic}}}
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: kv-tikv-abc
+  namespace: tidb
+  labels: {pingcap.com/cluster: basic, pingcap.com/component: tikv, tidb.pingcap.com/store-id: "3"}
+  ownerReferences: [{kind: TiKV, name: kv-abc, controller: true}]
+`
+
+	w := newFixture(t, manifest)
+	w.addFiveStores()
+
+	installEbb(t, 0)
+	w.run(exitRefused, "run basic -- scale-in -N kv-tikv-abc --yes",
+		"-- check -N 3", "kubectl -n tidb delete tikv kv-abc --wait=false", "cannot be cancelled", "its volumes", "!-- scale-in")
+
+	installEbb(t, exitInconclusive)
+	w.run(exitRefused, "run basic -- scale-in -N kv-tikv-abc --yes", "-- check -N 3", "!kubectl")
+}
+
+// The spec removes a pod, but TiDB Operator does not act.
+func TestBlockersOfAScaleIn(t *testing.T) {
+	threePods := basic + storePod(0, 1, 1) + storePod(1, 1, 2) + storePod(2, 1, 3)
+	deleteSlot := edit{"{name: basic,", `{name: basic, annotations: {tikv.tidb.pingcap.com/delete-slots: "[2]"},`}
+
+	for _, tc := range []struct {
+		name  string
+		edits []edit
+		want  expectation
+	}{{
+		name: "from three to two",
+		want: expectation{has: []string{`"replicas":3`, "one failure stops the cluster"}, lacks: []string{"add "}},
+	}, {
+		name:  "the new pod has not started",
+		edits: []edit{{"replicas: 2", "replicas: 3"}, deleteSlot},
+		want:  expectation{has: []string{"let pod/basic-tikv-3 start"}, lacks: []string{`"replicas"`}},
+	}, {
+		name:  "suspended",
+		edits: []edit{{"replicas: 2", "replicas: 2, suspendAction: {suspendStatefulSet: true}"}},
+		want:  expectation{has: []string{"is suspended", `{"tikv":{"suspendAction":{"suspendStatefulSet":false}}}`}},
+	}, {
+		name:  "PD is being upgraded",
+		edits: []edit{{"replicas: 2}}", "replicas: 2}}\nstatus: {pd: {phase: Upgrade}}"}},
+		want:  expectation{has: []string{"still working on pd"}},
+	}} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+
+			w := newFixture(t, applyEdits(t, threePods, tc.edits...))
+			w.pd.AddStores(1, 2, 3)
+
+			tc.want.code = exitRefused
+			w.expect("stuck", tc.want)
+		})
+	}
 }

@@ -7,11 +7,11 @@ import (
 	"strconv"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
 	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
 )
 
 // The components that have stores, as the labels of pods and the fields of a TidbCluster name them.
@@ -26,6 +26,17 @@ const (
 	replaceVolumeAnnotation = "tidb.pingcap.com/replace-volume"
 )
 
+// autoRecoveryAnnotation on a TidbCluster lets TiDB Operator 1.x replace a store whose host is down (failure_recovery.go).
+const autoRecoveryAnnotation = "app.kubernetes.io/auto-failure-recovery"
+
+// upgradePhase is the phase of a component during a rolling update.
+const upgradePhase = "Upgrade"
+
+const defaultMaxFailoverCount = 3
+
+// suspendAction has the field of TiDB Operator 1.x, and that of version 2.
+type suspendAction struct{ SuspendStatefulSet, SuspendCompute bool }
+
 // componentSpec is spec.tikv or spec.tiflash of a TidbCluster.
 type componentSpec struct {
 	Replicas int
@@ -33,8 +44,11 @@ type componentSpec struct {
 	// Spare is the number of extra TiKV pods that run while volumes are being replaced.
 	Spare *int `json:"spareVolReplaceReplicas"`
 
-	RecoverFailover bool
-	Failover        struct{ RecoverByUID string }
+	SuspendAction *suspendAction
+
+	MaxFailoverCount *int
+	RecoverFailover  bool
+	Failover         struct{ RecoverByUID string }
 }
 
 // componentStatus is status.tikv or status.tiflash of a TidbCluster.
@@ -43,11 +57,14 @@ type componentStatus struct {
 	VolReplaceInProgress bool
 
 	// FailureStores are the stores that failed over, by ID. TiDB Operator runs one extra pod for each.
-	FailureStores map[string]struct {
-		PodName                string
-		HostDown, StoreDeleted bool
-	}
-	FailoverUID string
+	FailureStores map[string]failureStore
+	FailoverUID   string
+}
+
+type failureStore struct {
+	PodName                string
+	CreatedAt              metav1.Time
+	HostDown, StoreDeleted bool
 }
 
 // component returns the spec and the status of tikv or tiflash. The spec is nil if the cluster has no such
@@ -60,22 +77,20 @@ func (c *tidbCluster) component(name string) (*componentSpec, *componentStatus) 
 	return c.Spec.TiKV, &c.Status.TiKV
 }
 
-func (c *tidbCluster) isPaused() bool { return c.Spec.Paused || c.Spec.SuspendAction.SuspendCompute }
-
 // intent is what the spec tells TiDB Operator to do with the pod of a store.
 type intent int
 
 const (
-	intentUnknown intent = iota // the store has no pod, or the spec could not be read
+	intentUnknown intent = iota // the store belongs to no pod, or the spec could not be read
 	intentKeep
 	intentRemove
 	intentReplace // TiDB Operator removes the store, and then gives the pod new volumes
 )
 
-// readIntents sets the intent of each store. All stores of v must have a pod.
+// readIntents sets the intent of each slot.
 func (k *kube) readIntents(ctx context.Context, v *view) error {
 	if v.cluster.operator == operator1 {
-		for _, s := range v.stores {
+		for _, s := range lists.Where(v.slots, func(s *slot) bool { return s.name != "" }) {
 			s.intent = v.cluster.intentFor(s)
 		}
 
@@ -89,28 +104,41 @@ func (k *kube) readIntents(ctx context.Context, v *view) error {
 	return k.readInstances(ctx, v, tiflash, tiflashes, tiflashGroups)
 }
 
-// intentFor returns the intent of TiDB Operator 1.x for a store that has a pod.
-func (c *tidbCluster) intentFor(s *store) intent {
-	spec, status := c.component(s.component)
-	if spec == nil { // TiDB Operator leaves the StatefulSet as it is
-		return intentKeep
-	}
-
-	failed := status.FailureStores[s.pod.Labels[storeIDLabel]]
+// intentFor returns the intent of TiDB Operator 1.x for a slot that has a name.
+func (c *tidbCluster) intentFor(s *slot) intent {
+	spec, _ := c.component(s.component)
 
 	switch {
-	case c.isInDeleteSlot(s), spec.Replicas < c.replicasToKeep(s):
+	case spec == nil && s.pod != nil: // TiDB Operator leaves the StatefulSet as it is
+		return intentKeep
+	case spec == nil, c.isInDeleteSlot(s), spec.Replicas < c.replicasToKeep(s):
 		return intentRemove
-	case s.pod.Annotations[replaceVolumeAnnotation] == "true", failed.HostDown && !failed.StoreDeleted:
+	case s.hasReplaceAnnotation():
+		return intentReplace
+	case s.isRecoveredByOperator() && !s.isUp():
 		return intentReplace
 	}
 
 	return intentKeep
 }
 
+// isRecoveredByOperator reports whether TiDB Operator 1.x takes the store offline if it is Down, and deletes the claims once
+// it is Tombstone. hostDown alone has no effect (common_store_failover.go).
+func (s *slot) isRecoveredByOperator() bool {
+	c := s.view.cluster
+	if s.pd == nil || c.Annotations[autoRecoveryAnnotation] != "true" {
+		return false
+	}
+
+	_, status := c.component(s.component)
+	failed := status.FailureStores[s.pd.ID.String()]
+
+	return failed.HostDown && !failed.StoreDeleted
+}
+
 // replicasToKeep returns the lowest number of replicas with which TiDB Operator keeps the pod of s
 // (TiKVStsDesiredReplicas and TiFlashStsDesiredReplicas in 1.6). The component must have a spec.
-func (c *tidbCluster) replicasToKeep(s *store) int {
+func (c *tidbCluster) replicasToKeep(s *slot) int {
 	spec, status := c.component(s.component)
 
 	extra := len(status.FailureStores)
@@ -122,10 +150,10 @@ func (c *tidbCluster) replicasToKeep(s *store) int {
 }
 
 // position returns the place of the pod of s in its StatefulSet, starting at 1.
-func (c *tidbCluster) position(s *store) int {
+func (c *tidbCluster) position(s *slot) int {
 	position, skipped := 1, c.deleteSlots(s)
 
-	for lower := range ordinalOf(s.pod) {
+	for lower := range s.ordinal() {
 		if !slices.Contains(skipped, lower) {
 			position++
 		}
@@ -134,8 +162,8 @@ func (c *tidbCluster) position(s *store) int {
 	return position
 }
 
-func ordinalOf(pod *corev1.Pod) int {
-	ordinal, _ := strconv.ParseUint(pod.Name[strings.LastIndex(pod.Name, "-")+1:], 10, 16) // a StatefulSet numbers all its pods
+func (s *slot) ordinal() int {
+	ordinal, _ := strconv.ParseUint(s.name[strings.LastIndex(s.name, "-")+1:], 10, 16) // a StatefulSet numbers all its pods
 	return int(ordinal)
 }
 
@@ -144,9 +172,15 @@ func deleteSlotsAnnotation(component string) string {
 }
 
 // deleteSlots returns the ordinals that the StatefulSet of s skips. Only PingCAP's advanced StatefulSet can do that.
-func (c *tidbCluster) deleteSlots(s *store) []int {
-	if owner := metav1.GetControllerOf(s.pod); owner != nil && owner.APIVersion == "apps/v1" {
-		return nil
+func (c *tidbCluster) deleteSlots(s *slot) []int {
+	for _, other := range s.view.slotsOf(s.component) {
+		if other.pod == nil {
+			continue
+		}
+
+		if owner := metav1.GetControllerOf(other.pod); owner != nil && owner.APIVersion == "apps/v1" {
+			return nil
+		}
 	}
 
 	var slots []int
@@ -157,24 +191,14 @@ func (c *tidbCluster) deleteSlots(s *store) []int {
 	return slots
 }
 
-func (c *tidbCluster) isInDeleteSlot(s *store) bool {
-	return slices.Contains(c.deleteSlots(s), ordinalOf(s.pod))
+func (c *tidbCluster) isInDeleteSlot(s *slot) bool {
+	return slices.Contains(c.deleteSlots(s), s.ordinal())
 }
 
 // patchCommand returns the command that merges fields, which are JSON, into the spec of a component.
 func (k *kube) patchCommand(c *tidbCluster, component, fields string) string {
 	patch := `{"spec":{"` + component + `":{` + fields + `}}}`
 	return k.kubectlCommand("patch tidbcluster %s --type merge -p %s", c.Name, shellword.Quote(patch))
-}
-
-// scaleOutCommand returns the command that adds a pod to a component, or "" if the cluster has no spec for it.
-func (k *kube) scaleOutCommand(c *tidbCluster, component string) string {
-	spec, _ := c.component(component)
-	if spec == nil {
-		return ""
-	}
-
-	return k.patchCommand(c, component, `"replicas":`+strconv.Itoa(spec.Replicas+1))
 }
 
 // Resource types of TiDB Operator 2.
@@ -193,12 +217,16 @@ type instance struct {
 	Status struct{ ID string }
 }
 
-func (in *instance) isOwnerOf(pod *corev1.Pod) bool {
-	if owner := metav1.GetControllerOf(pod); owner != nil {
+func (in *instance) isOwnerOf(s *slot) bool {
+	if s.pod == nil {
+		return in.Status.ID == s.pd.ID.String()
+	}
+
+	if owner := metav1.GetControllerOf(s.pod); owner != nil {
 		return owner.Name == in.Name
 	}
 
-	return in.Status.ID != "" && in.Status.ID == pod.Labels[storeIDLabel]
+	return in.Status.ID != "" && in.Status.ID == s.pod.Labels[storeIDLabel]
 }
 
 // instanceGroup is a TiKVGroup or TiFlashGroup of TiDB Operator 2, which has the desired number of instances.
@@ -211,7 +239,7 @@ type instanceGroup struct {
 
 // readInstances sets the intents of TiDB Operator 2 for the stores of one component.
 func (k *kube) readInstances(ctx context.Context, v *view, component string, instanceKind, groupKind kind) error {
-	c, stores := v.cluster, v.storesOf(component)
+	c, stores := v.cluster, v.slotsOf(component)
 	if len(stores) == 0 {
 		return nil
 	}
@@ -222,13 +250,11 @@ func (k *kube) readInstances(ctx context.Context, v *view, component string, ins
 	}
 
 	for _, s := range stores {
-		for _, in := range instances {
-			switch {
-			case !in.isOwnerOf(s.pod):
-			case in.Spec.Offline, in.DeletionTimestamp != nil:
+		for _, in := range lists.Where(instances, func(in *instance) bool { return in.isOwnerOf(s) }) {
+			s.instance, s.intent = in, intentKeep
+
+			if in.Spec.Offline || in.DeletionTimestamp != nil {
 				s.intent = intentRemove
-			default:
-				s.intent = intentKeep
 			}
 		}
 	}

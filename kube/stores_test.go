@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,11 +19,11 @@ kind: TidbCluster
 metadata: {name: basic, namespace: tidb}
 spec: {tikv: {replicas: 2}}
 ---
-{apiVersion: v1, kind: Node, metadata: {name: worker-1}, status: {conditions: [{type: Ready, status: "True"}]}}
+{apiVersion: v1, kind: Node, metadata: {name: worker-1, labels: {kubernetes.io/hostname: worker-1}}, status: {conditions: [{type: Ready, status: "True"}]}}
 ---
 apiVersion: v1
 kind: Node
-metadata: {name: worker-2, managedFields: []}
+metadata: {name: worker-2, labels: {kubernetes.io/hostname: worker-2}, managedFields: []}
 spec: {taints: []}
 status: {conditions: [{type: Ready, status: Unknown}]}
 `
@@ -36,15 +37,19 @@ kind: Pod
 metadata:
   name: basic-tikv-%[1]d
   namespace: tidb
+  uid: pod-%[1]d
   labels: {app.kubernetes.io/instance: basic, app.kubernetes.io/component: tikv, tidb.pingcap.com/store-id: "%[3]d"}
   annotations: {}
 spec:
   nodeName: worker-%[2]d
   containers: [{name: tikv}]
-  volumes: [{name: tikv, persistentVolumeClaim: {claimName: tikv-%[1]d}}]
+  volumes: [{name: tikv, persistentVolumeClaim: {claimName: tikv-basic-tikv-%[1]d}}]
 status: {phase: Running}
 ---
-{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: tikv-%[1]d, namespace: tidb}, spec: {volumeName: pv-%[1]d}}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: tikv-basic-tikv-%[1]d, namespace: tidb, uid: claim-%[1]d, creationTimestamp: "2020-01-01T00:00:00Z"}
+spec: {volumeName: pv-%[1]d}
 ---
 apiVersion: v1
 kind: PersistentVolume
@@ -59,24 +64,25 @@ func (w *fixture) setState(id cluster.StoreID, state cluster.StoreState) {
 }
 
 func TestDisplay(t *testing.T) {
-	w := newFixture(t, basic+storePod(10, 1, 1)+storePod(2, 2, 4)+storePod(3, 2, 5)+storePod(4, 1, 9)+storePod(5, 1, 0))
+	w := newFixture(t, basic+storePod(10, 1, 1)+storePod(0, 2, 4)+storePod(1, 2, 5)+storePod(2, 1, 9)+storePod(3, 1, 0), "replicas: 2 => replicas: 5")
 	w.pd.AddStores(1, 4, 5, 6, 7, 9)
 	w.pd.Silence(5, 181*time.Minute)
 	w.setState(6, cluster.Tombstone)
 	w.setState(9, cluster.Offline)
 
-	w.run(exitDone, "display", `Pod            Node      Node state  Volume           Store  State    Regions  Heartbeat  Problem
-basic-tikv-2   worker-2  silent      tikv-2 (local)       4  Up             0         0s  the kubelet is not reporting, but the store is alive
-basic-tikv-3   worker-2  silent      tikv-3 (local)       5  Down           0         3h  no heartbeat for 3h
-basic-tikv-4   worker-1  Ready       tikv-4 (local)       9  Offline        0         0s  is being scaled in: 0 Regions remaining
-basic-tikv-5   worker-1  Ready       tikv-5 (local)       -  -              -          -  PD has no store for this pod
-basic-tikv-10  worker-1  Ready       tikv-10 (local)      1  Up             0         0s  -
--              -         -           -                    7  Up             0         0s  has no pod here, but its process is alive
-hint: to check whether a scale-in is stuck: ebb kube stuck -n tidb
+	w.run(exitDone, "display", `Pod            Node      Node state  Volume                      Store  State    Regions  Heartbeat  Problem
+basic-tikv-0   worker-2  silent      tikv-basic-tikv-0 (local)       4  Up             0         0s  stuck: the kubelet is not reporting, but the store is alive
+basic-tikv-1   worker-2  silent      tikv-basic-tikv-1 (local)       5  Down           0         3h  stuck: its volume is on a lost node
+basic-tikv-2   worker-1  Ready       tikv-basic-tikv-2 (local)       9  Offline        0         0s  waiting: is being scaled in
+basic-tikv-3   worker-1  Ready       tikv-basic-tikv-3 (local)       -  -              -          -  waiting: the pod has not registered a new store yet
+basic-tikv-4   -         -           -                               -  -              -          -  waiting: its pod is being created
+basic-tikv-10  worker-1  Ready       tikv-basic-tikv-10 (local)      1  Up             0         0s  stuck: its scale-in has not started
+-              -         -           -                               7  Up             0         0s  has no pod here, but its process is alive
+hint: for the causes and the next steps: ebb kube stuck -n tidb
 `)
 	w.run(exitDone, "display basic -o json", `"schema_version":3,"type":"kube-display","cluster":{"id":"7034215976384921731","name":"basic"}`, `"store_id":4`)
-	w.run(exitRefused, "check pod/basic-tikv-10 -o json --context c",
-		`"type":"kube-check","object":"pod/basic-tikv-10","result":"no"`, "kubectl --context=c -n tidb delete pod")
+	w.run(exitRefused, "check pod/basic-tikv-0 -o json --context c",
+		`"type":"kube-check","object":"pod/basic-tikv-0","result":"no","state":"kubelet-silent"`, "ebb kube --context=c stuck")
 
 	w.run(exitUsage, "check basic-tikv-7", "basic-tikv-7", "hint: ")
 	w.run(exitUsage, "display other", "no TiDB cluster other")
@@ -84,9 +90,9 @@ hint: to check whether a scale-in is stuck: ebb kube stuck -n tidb
 	w.run(exitUsage, "displa", "--help")
 
 	w.pd.Stop(0)
-	w.run(exitUnreachable, "display basic", "basic-tikv-2   worker-2", "ebb: ")
-	w.run(exitInconclusive, "check basic-tikv-2", "but may still be up", "PD: could not be read")
-	w.run(exitInconclusive, "stuck", "Cannot determine whether a scale-in of basic is stuck")
+	w.run(exitUnreachable, "display basic", "basic-tikv-0   worker-2", "ebb: ")
+	w.run(exitInconclusive, "check basic-tikv-0", "but may still be up", "PD: could not be read")
+	w.run(exitInconclusive, "stuck", "Cannot determine whether a store of basic is stuck")
 }
 
 // If a role covers the resources of only one operator version, the API server returns Forbidden for the
@@ -117,7 +123,7 @@ func TestOperators(t *testing.T) {
 func TestCheck(t *testing.T) {
 	const (
 		works        = `status: Unknown => status: "True"`
-		movable      = " | kubernetes.io/hostname => zone"
+		movable      = " | nodeAffinity: => noAffinity:"
 		shutDown     = "taints: [] => taints: [{key: " + taintShutdown + "}]"
 		outOfService = "taints: [] => taints: [{key: " + taintOutOfService + "}]"
 		deleted      = ` | annotations: {} => deletionTimestamp: "2026-05-01T02:00:00Z"`
@@ -130,10 +136,10 @@ func TestCheck(t *testing.T) {
 		return ` | managedFields: [] => managedFields: [{manager: ` + manager + `, time: "2026-05-01T02:00:00Z", fieldsV1: {"f:taints": {}}}]`
 	}
 
-	manifest := basic + storePod(2, 2, 4)
+	manifest := strings.Replace(basic, "replicas: 2", "replicas: 3", 1) + storePod(2, 2, 4)
 
 	runCases(t, manifest, "check basic-tikv-2", func(w *fixture, _ testCase) { w.pd.AddStores(4) }, []testCase{
-		{"alive", movable, exitRefused, `sent a heartbeat to PD 0s ago. Only the kubelet | "replicas":3 | !--force | !power off`},
+		{"alive", movable, exitRefused, `sent a heartbeat to PD 0s ago. Only the kubelet | repair the kubelet | !gracePeriodSeconds | !power off`},
 		{"alive, whatever a person says", outOfService, exitRefused, "is alive"},
 		{"alive, whatever the cloud says", shutDown, exitRefused, "is alive"},
 		{"alive in another process", "nodeName: worker-2 =>", exitRefused, "is alive"},
@@ -144,19 +150,19 @@ func TestCheck(t *testing.T) {
 		w.pd.Silence(4, time.Hour)
 	}, []testCase{
 		{"never scheduled", "nodeName: worker-2 =>", exitDone, "never run"},
-		{"shut down", shutDown + movable, exitDone, "is shut down | --force | !power off"},
-		{"shut down with a local volume", shutDown, exitDone, "exists only on worker-2 | !--force"},
+		{"shut down", shutDown + movable, exitDone, `is shut down | "gracePeriodSeconds":0 | !power off`},
+		{"shut down with a local volume", shutDown, exitDone, "exists only on worker-2 | !gracePeriodSeconds"},
 		{"a person says that it is off", outOfService + taintedBy("kubectl-taint"), exitDone, "is really powered off | kubectl-taint set"},
 		{"the person is not known", outOfService + taintedBy("kube-controller-manager"), exitDone, "it has the taint"},
 		{"ended when it was deleted", ended("02:01:00") + deleted, exitDone, "all containers have terminated"},
 
-		{"the node works", works + movable, exitRefused, "Delete the pod normally | !--force"},
-		{"the kubelet reports trouble", `status: Unknown => status: "False"`, exitRefused, "Delete the pod normally"},
+		{"the node works", works + movable, exitRefused, "deleted normally | !gracePeriodSeconds"},
+		{"the kubelet reports trouble", `status: Unknown => status: "False"`, exitRefused, "deleted normally"},
 		{"shut down, and back", shutDown + " | " + works, exitRefused, "kubelet of worker-2 is healthy"},
 		{"said to be off, and working", outOfService + " | " + works, exitRefused, "kubelet of worker-2 is healthy"},
 
-		{"both are silent", movable, exitInconclusive, "but may still be up | power off | !--force"},
-		{"silent with a local volume", "", exitInconclusive, "exists only on worker-2 | !power off | !--force"},
+		{"both are silent", movable, exitInconclusive, "but may still be up | power off | !gracePeriodSeconds"},
+		{"silent with a local volume", "", exitInconclusive, "exists only on worker-2 | !power off | !gracePeriodSeconds"},
 		{"crashed before it was deleted", ended("01:59:00") + deleted, exitInconclusive, "but may still be up"},
 		{"crashed, and can have been started again", ended("02:01:00"), exitInconclusive, "but may still be up"},
 		{"the node was deleted", "{name: worker-2, => {name: other,", exitInconclusive, "no information about"},
@@ -178,7 +184,7 @@ func TestStuckScaleIns(t *testing.T) {
 
 	withStore4 := func(state cluster.StoreState) func(*fixture, testCase) {
 		return func(w *fixture, _ testCase) {
-			w.pd.AddStores(1, 2, 4)
+			w.pd.AddStores(1, 2, 4, 7)
 			w.pd.Advance(time.Hour)
 			w.setAddress(4, "basic-tikv-2.basic-tikv-peer.tidb.svc:20160")
 			w.setState(4, state)
@@ -190,19 +196,19 @@ func TestStuckScaleIns(t *testing.T) {
 	}
 
 	runCases(t, manifest, "stuck", withStore4(cluster.Up), []testCase{
-		{"Up", "", exitRefused, "The scale-in of basic has not started | TiDB Operator: too few"},
+		{"Up", "", exitRefused, "The scale-in of basic has not started | FailedScaleIn: too few"},
 		{"Up while leaders move", begun, exitDone, "is evicting the leaders from pod/basic-tikv-"},
 	})
 
 	runCases(t, manifest, "stuck", withStore4(cluster.Offline), []testCase{
-		{"Offline without a place to go", "", exitRefused, "ebb kube run basic -n tidb -- diagnose"},
+		{"Offline", "", exitDone, "ebb kube run basic -n tidb -- watch -N 4"},
 	})
 
 	runCases(t, manifest, "stuck", withStore4(cluster.Tombstone), []testCase{
 		{"Tombstone", "", exitDone, "TiDB Operator is removing pod/basic-tikv-2"},
-		{"Tombstone with a wrong label", `store-id: "4" => store-id: "3"`, exitRefused, "store-id=4 --overwrite"},
+		{"Tombstone without a label", `store-id: "4" => store-id: "" | phase: Running => conditions: [{type: Ready, status: "True"}]`, exitRefused, "store-id=4 --overwrite"},
 		{"Tombstone that was not asked for", three, exitRefused, "the spec keeps pod/basic-tikv-2 | keep the volumes | !kubectl"},
-		{"Tombstone and a new pod of its name", three + " | Running => Pending", exitDone, "has not registered a new store | !kubectl"},
+		{"Tombstone and a new pod of its name", three + " | Running => Pending | 2020-01-01 => 2100-01-01", exitDone, "has not registered a new store | !kubectl"},
 	})
 }
 
@@ -230,10 +236,10 @@ metadata: {name: x, namespace: tidb, labels: {pingcap.com/cluster: basic, pingca
 	w := newFixture(t, manifest)
 	w.pd.AddStores(4)
 	w.run(exitRefused, "check x", "Store 4 sent a heartbeat")
-	w.run(exitRefused, "stuck", "has not started", "The spec removes pod/x, but store 4 is Up", "edit clusters.core.pingcap.com/basic")
+	w.run(exitRefused, "stuck", "pod/x is to be removed", "patch clusters.core.pingcap.com/basic", `"paused":false`)
 
 	w.setState(4, cluster.Tombstone)
-	w.run(exitRefused, "stuck", "pod/x remains", "is paused")
+	w.run(exitRefused, "stuck", "pod/x is to be removed", "is paused")
 
 	w = newFixture(t, manifest, "paused: true => paused: false")
 	w.pd.AddStores(4)

@@ -8,15 +8,19 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+
+	"ebb/internal/x/lists"
+	"ebb/pdclient"
 )
 
 func (k *kube) stuckCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "stuck",
-		Short: "Explain why Backups, Restores and scale-ins are stuck",
-		Long: `Find stuck Backups, Restores and scale-ins in a namespace, and show the cause, the
-evidence and the next steps for each. For a Backup that is being deleted, ebb also reads
-its storage, if the storage is S3.`,
+		Short: "Explain why stores, scale-ins, Backups and Restores are stuck",
+		Long: `Find the stores, scale-ins, Backups and Restores of a namespace that need a person, and
+show the cause, the evidence and the next steps for each. What only needs time is shown
+as waiting, and the exit code is then 0. For a Backup that is being deleted, ebb also
+reads its storage, if the storage is S3.`,
 		Example: k.examples("stuck -n tidb"),
 		Args:    cobra.NoArgs,
 		RunE:    k.withConnection(k.stuck),
@@ -73,11 +77,33 @@ func (k *kube) findStuck(ctx context.Context) (found []*finding, errs []error) {
 	}
 
 	for _, c := range clusters {
-		more, err := k.stuckScaleIns(ctx, c)
+		more, err := k.explainCluster(ctx, c)
 		found, errs = append(found, more...), append(errs, err)
 	}
 
 	return found, errs
+}
+
+// explainCluster returns the findings for the slots of a cluster. The slice can contain nil elements.
+func (k *kube) explainCluster(ctx context.Context, c *tidbCluster) (found []*finding, err error) {
+	v, err := k.readSlots(ctx, c)
+	defer v.pd.close()
+
+	switch {
+	case err != nil:
+		return nil, err
+	case v.pdErr != nil:
+		return []*finding{newFinding(c).conclude(inconclusive, "Cannot determine whether a store of %s is stuck: %v.", c.Name, v.pdErr)}, nil
+	case v.specErr != nil:
+		return nil, v.specErr
+	case v.hasPausedScaleIn && v.nextRemoval() == nil: // no slot shows it
+		found = append(found, newFinding(c).conclude(stuck, "The scale-in of %s has not started, because the cluster is paused.", c.Name).
+			advise("resume TiDB Operator", k.resumeCommand(c)))
+	}
+
+	k.diagnose(ctx, v, pdclient.Sleep)
+
+	return append(found, lists.Map(v.slots, k.explain)...), nil
 }
 
 // stuckDocument is the JSON output of stuck.
@@ -92,7 +118,7 @@ func (k *kube) printFindings(found []*finding) error {
 	}
 
 	if len(found) == 0 {
-		k.Out.Hang("", "No Backup, Restore or scale-in is stuck in namespace "+k.namespace+".")
+		k.Out.Hang("", "No store, scale-in, Backup or Restore is stuck in namespace "+k.namespace+".")
 		return k.Out.TakeWriteError()
 	}
 

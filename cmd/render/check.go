@@ -92,8 +92,8 @@ func printNext(o *ui.Output, stores []change.PlannedStore, cancellations job.Pro
 	}
 
 	command := advice.ScaleIn.On(view.ClusterArgs, storeIDs(stores)...).With(advice.Override(cancellations.IDs()...))
-	if !command.IsAvailable() {
-		o.Hang("", "Next: "+command.String())
+	if advice.IsKube(view.ClusterArgs) {
+		o.Hang("", "Next: reduce the replicas to remove the last pod; or, to replace the store of a pod that stays: "+command.String())
 		return
 	}
 

@@ -79,7 +79,7 @@ func CheckFirst(c Command) Advice {
 	switch {
 	case !c.IsDisruptive():
 		return c.Advice()
-	case c.Action != ScaleIn && !c.IsAvailable():
+	case !c.IsAvailable():
 		return c.Advice()
 	case c.Action != ScaleIn:
 		a := New("%v, then the same without %v", c.With(DryRun), DryRun)

@@ -3,6 +3,8 @@ package advice
 import (
 	"slices"
 	"strings"
+
+	"ebb/internal/x/lists"
 )
 
 // KubeRunVariable is the environment variable in which ebb kube run passes the start of its own command line, up to
@@ -12,10 +14,13 @@ const KubeRunVariable = "EBB_KUBE_RUN"
 // kubeSteps takes the place of every command that does not work on Kubernetes.
 const kubeSteps = "the steps for Kubernetes (see ebb kube run --help)"
 
+// FewerThanThreeReplicas is the warning for an operator who wants to shrink a healthy cluster below three TiKV stores.
+const FewerThanThreeReplicas = "three replicas need three stores; with fewer than three replicas, one failure stops the cluster"
+
 // KubeCommands returns the commands that ebb kube run supports. The others need the hosts or each member of PD, or
-// manage a scale-in, which TiDB Operator does.
+// a process that outlives the forwarded port.
 func KubeCommands() []string {
-	return []string{"audit", "cancel-offline", "check", "diagnose", "display", "operator", "orphans", "region", "store", "tune", "watch"}
+	return []string{"audit", "cancel-offline", "check", "diagnose", "display", "operator", "orphans", "region", "scale-in", "store", "tune", "watch"}
 }
 
 // IsKube reports whether clusterArgs select a cluster through ebb kube run.
@@ -42,9 +47,12 @@ func (c Command) formatForKube() string {
 		return kubeSteps
 	}
 
+	// TiDB Operator owns the pods and their volumes.
+	c.Options = lists.Without(c.Options, func(o Option) bool { return slices.Contains([]Option{ThenPrune, CleanupLater, CleanupNever}, o) })
+
 	line := c.format(c.ClusterArgs, string(c.Action))
 	if c.Action == CancelOffline { // ebb kube run checks this condition
-		return "make the spec keep the pod, then: " + line
+		return "if the spec keeps the pod: " + line
 	}
 
 	return line

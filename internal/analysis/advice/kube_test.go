@@ -11,7 +11,7 @@ func TestAdviceUnderKubeRun(t *testing.T) {
 	}{
 		{Diagnose.On(run, 4).Advice(), run + " diagnose -N 4"},
 		{OrphansApply.On(run).With(IncludeWait).Advice(), run + " orphans apply --include-wait"},
-		{CancelOffline.On(run, 4).Advice(), "make the spec keep the pod, then: " + run + " cancel-offline -N 4"},
+		{CancelOffline.On(run, 4).Advice(), "if the spec keeps the pod: " + run + " cancel-offline -N 4"},
 		{CheckFirst(ScaleIn.On(run, 4)), "check the scale-in with: " + run + " check -N 4"},
 		{CheckFirst(ForceRemove.On(run, 4)), kubeSteps},
 		{Prune.On(run).Advice(), kubeSteps},

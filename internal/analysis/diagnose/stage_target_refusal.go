@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
@@ -104,6 +105,6 @@ func (a *analyzer) addRefusalTo(reason string, causes ...string) bool {
 // It deliberately has no command that lowers max-replicas.
 func (a *analyzer) warnOfFewerReplicas(f *findingBuilder) {
 	if a.replication.MaxReplicas >= 3 && len(a.staying.withEngine(cluster.TiKV)) < 3 && len(a.nonVotingStores()) == 0 {
-		f.withEvidence("three replicas need three stores; with fewer than three replicas, one failure stops the cluster")
+		f.withEvidence("%s", advice.FewerThanThreeReplicas)
 	}
 }

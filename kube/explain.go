@@ -1,0 +1,569 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+
+	"ebb/internal/analysis/advice"
+	result "ebb/internal/analysis/finding"
+	"ebb/internal/text/humanize"
+	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
+)
+
+// This file has the words and the commands for each state. A step that starts with "or" is an alternative to the step
+// before it. The other steps are to be taken in order.
+
+// An explainer writes the finding for one slot.
+type explainer struct {
+	*finding
+
+	kube    *kube
+	slot    *slot
+	view    *view
+	cluster *tidbCluster
+}
+
+// explain returns the finding for the state of a slot, or nil if the slot needs nothing.
+func (k *kube) explain(s *slot) *finding {
+	row := classify(s)
+	if row.actor == byNobody {
+		return nil
+	}
+
+	e := &explainer{finding: newFinding(s), kube: k, slot: s, view: s.view, cluster: s.view.cluster}
+	e.State = row.name
+	e.Result = map[actor]string{byPerson: stuck, byLateOperator: stuck, byUnknown: inconclusive}[row.actor]
+
+	if (row.actor == byOperator || row.actor == byLateOperator) && e.explainBlocker() {
+		e.Result = stuck
+		return e.finding
+	}
+
+	row.explain(e)
+	e.Result = cmp.Or(e.Result, waiting)
+
+	return e.finding
+}
+
+// say sets the summary.
+func (e *explainer) say(format string, args ...any) { e.Summary = fmt.Sprintf(format, args...) }
+
+// subject names the store and the pod of the slot, at the start of a sentence.
+func (e *explainer) subject() string {
+	switch s := e.slot; {
+	case s.pd == nil:
+		return s.String()
+	case s.name == "":
+		return fmt.Sprintf("Store %d (%s)", s.pd.ID, s.pd.Address)
+	}
+
+	return fmt.Sprintf("Store %d of %s", e.slot.pd.ID, e.slot)
+}
+
+// command returns a command of ebb for the store of the slot.
+func (e *explainer) command(action advice.Action, flags ...string) string {
+	return strings.Join(append([]string{e.kube.runPrefix(e.cluster), string(action), "-N", e.slot.pd.ID.String()}, flags...), " ")
+}
+
+func (e *explainer) adviseCheckingAgain(when string) {
+	e.advise(when+", check again", e.kube.selfCommand("stuck"))
+}
+
+func (e *explainer) unknown() {
+	e.say("Cannot determine the state of %s.", e.slot)
+	e.view.addEvidence(e.finding, e.slot)
+}
+
+func (e *explainer) offlineReverted() {
+	e.say("%s is Offline, but the spec keeps it. TiDB Operator will set it Up again.", e.subject())
+}
+
+// migrating explains an Offline store. TiDB Operator 1.6 never calls SetStoreState, so raising the replicas again does
+// not stop a scale-in.
+func (e *explainer) migrating() {
+	s, report := e.slot, e.view.diagnosis
+	e.say("%s is Offline, with %s remaining.", e.subject(), humanize.CountWithNoun(s.pd.RegionCount, "Region"))
+
+	if report == nil {
+		e.Result = inconclusive
+		e.note("ebb could not diagnose the migration: %v", e.view.diagnosisErr)
+
+		return
+	}
+
+	e.Result = map[result.Result]string{result.Problem: stuck, result.Inconclusive: inconclusive}[report.Result]
+	e.note("%s", startSentence(report.Headline))
+
+	for i, cause := range report.Causes {
+		if cause.Result >= result.Warning && (i > 0 || !report.TopInHeadline) {
+			e.note("%s", startSentence(cause.Summary))
+		}
+	}
+
+	if s.intent == intentKeep {
+		e.note("The spec keeps the pod. Once the store is Tombstone, the pod needs new claims")
+	}
+
+	switch {
+	case s.pd.RegionCount > 0 && s.intent == intentKeep && s.countMissingTargets() > 0:
+		e.Result = stuck
+		e.adviseTargets()
+	case e.Result != "":
+		e.advise("see all causes", advice.Diagnose.On(e.kube.runPrefix(e.cluster)).String())
+	default:
+		e.advise("follow the migration", e.command(advice.Watch))
+	}
+
+	if s.intent == intentKeep && !s.pd.PhysicallyDestroyed && s.alive {
+		e.advise("or, to keep the store, cancel its scale-in", e.command(advice.CancelOffline))
+	}
+}
+
+func startSentence(text string) string {
+	return strings.ToUpper(text[:min(1, len(text))]) + text[min(1, len(text)):]
+}
+
+// withoutPod explains a store that TiDB Operator does not see, because it scales in only the ordinals of its StatefulSet.
+func (e *explainer) withoutPod() {
+	if e.slot.alive {
+		e.say("%s is alive, but has no pod. TiDB Operator will not scale it in.", e.subject())
+		e.advise("find its process, which can be on a node that Kubernetes has lost", "")
+
+		return
+	}
+
+	e.say("%s has sent no heartbeat for %s, and has no pod. TiDB Operator will not scale it in.", e.subject(), humanize.Age(e.slot.age))
+	e.adviseReplacement("if it will not return")
+}
+
+func (e *explainer) replaceVolumeRejected() {
+	e.say("%s is dead, and TiDB Operator replaces the volumes only of a store that is Up.", e.subject())
+	e.advise("remove the annotation", e.kube.kubectlCommand("annotate pod %s %s-", e.slot.name, replaceVolumeAnnotation))
+	e.adviseCheckingAgain("to replace the store")
+}
+
+func (e *explainer) replacingWithoutTarget() {
+	e.say("TiDB Operator is to replace the volumes of %s, but too few other stores are Up.", e.slot)
+	e.adviseTargets()
+}
+
+func (e *explainer) replacing() {
+	e.say("TiDB Operator is replacing the store and the claims of %s.", e.slot)
+}
+
+func (e *explainer) terminatingOnLostNode() {
+	e.say("%s is being deleted, but remains on the lost node %s. That also delays failovers.", e.slot, e.slot.pod.Spec.NodeName)
+	e.advise("force-delete the pod, whose store has left the cluster", e.kube.deletePodCommand(e.slot.pod, true))
+}
+
+func (e *explainer) terminationOverdue() {
+	e.say("%s was scaled in, but does not terminate.", e.slot)
+	e.view.addEvidence(e.finding, e.slot)
+	e.advise("check its finalizers and its events", e.kube.kubectlCommand("describe pod %s", e.slot.name))
+}
+
+func (e *explainer) queued() {
+	e.say("The spec removes %s. TiDB Operator scales in %s first.", e.slot, e.view.nextRemoval())
+}
+
+func (e *explainer) mislabelled() {
+	s := e.slot
+	if s.pd == nil {
+		e.say("TiDB Operator does not remove %s: it is ready, but PD has no store for it.", s)
+		e.advise("read the log", e.kube.kubectlCommand("logs %s -c %s", s.name, s.component))
+
+		return
+	}
+
+	e.say("Store %d is Tombstone, but TiDB Operator does not remove %s: its label %s is %q.", s.pd.ID, s, storeIDLabel, s.pod.Labels[storeIDLabel])
+	e.advise("correct the label", e.kube.kubectlCommand("label pod %s %s=%d --overwrite", s.name, storeIDLabel, s.pd.ID))
+}
+
+func (e *explainer) removing() {
+	e.say("TiDB Operator is removing %s.", e.slot)
+
+	if e.slot.pd != nil {
+		e.Summary = fmt.Sprintf("Store %d is Tombstone. %s", e.slot.pd.ID, e.Summary)
+	}
+}
+
+func (e *explainer) scaleInStarting() {
+	if e.slot.evictionStart().IsZero() {
+		e.say("TiDB Operator is about to scale in %s.", e.slot)
+	} else {
+		e.say("TiDB Operator is evicting the leaders from %s before scaling it in.", e.slot)
+	}
+}
+
+func (e *explainer) scaleInNotStarted() {
+	e.say("The scale-in of %s has not started: the spec removes %s, but store %d is %s.", e.cluster.Name, e.slot, e.slot.pd.ID, e.slot.pd.StateName)
+	e.noteEvent(failedScaleIn)
+	e.advise("check that TiDB Operator is running, and read its log", "")
+}
+
+func (e *explainer) noteEvent(reason string) {
+	if event := e.slot.findEvent(reason); event != nil {
+		e.note("Event %s: %s", reason, event.Message)
+	}
+}
+
+func (e *explainer) creating() { e.say("%s is being created.", e.slot) }
+
+func (e *explainer) notCreated() {
+	e.say("The spec wants %s, but its pod does not exist.", e.slot)
+	e.noteEvent(failedCreate)
+
+	owner := fmt.Sprintf("statefulset %s-%s", e.cluster.Name, e.slot.component)
+	if in := e.slot.instance; in != nil {
+		owner = e.slot.component + " " + in.Name
+	}
+
+	e.advise("read the events of its owner, and check that TiDB Operator is running", e.kube.kubectlCommand("describe %s", owner))
+}
+
+// checkDataUnneeded reports whether no Region and no other pod needs the data of a Tombstone store, and adds the evidence.
+func (e *explainer) checkDataUnneeded() bool {
+	s := e.slot
+
+	for _, c := range s.remainingClaims() {
+		if c.otherUser != "" {
+			e.note("pod/%s also uses the claim %s", c.otherUser, c.Name)
+			e.advise("keep the claim until no other pod uses it", "")
+
+			return false
+		}
+	}
+
+	if s.peersErr != nil {
+		e.note("The data of store %d may still be needed: %v", s.pd.ID, s.peersErr)
+		e.advise("keep the volumes, and check the Regions", advice.Diagnose.On(e.kube.runPrefix(e.cluster)).String())
+
+		return false
+	}
+
+	e.note("No Region has a peer on store %d", s.pd.ID)
+
+	return true
+}
+
+func (e *explainer) tombstoneInstance() {
+	e.say("Store %d is Tombstone, but the spec keeps %s.", e.slot.pd.ID, e.slot)
+
+	if e.checkDataUnneeded() {
+		e.advise(deleteInstanceText, e.kube.deleteInstanceCommand(e.slot))
+	}
+}
+
+// tombstoneClaims explains how the pod of a Tombstone store becomes a new store. Fewer replicas are no remedy: a
+// StatefulSet loses its last pod, which can have a healthy store. No other state leads to the deletion of a claim.
+func (e *explainer) tombstoneClaims() {
+	s := e.slot
+	e.say("Store %d is Tombstone, but the spec keeps %s. The pod needs new claims to join as a new store.", s.pd.ID, s)
+
+	if s.crash != nil {
+		e.note("Pod: %s", s.crash)
+	}
+
+	if !e.checkDataUnneeded() {
+		return
+	}
+
+	if s.nodeState() == "Ready" {
+		e.note("The new pod can return to %s, unless you cordon that node first", s.pod.Spec.NodeName)
+	}
+
+	for _, c := range s.oldClaims() {
+		e.advise(fmt.Sprintf("delete the claim %s, which discards the data of store %d", c.Name, s.pd.ID), e.kube.deleteClaimCommand(c))
+	}
+
+	if s.pod != nil {
+		e.adviseDeletingPod("then delete the pod")
+	}
+}
+
+// adviseDeletingPod is for the pod of a Tombstone store whose claims are being deleted. No new pod can use those, so a
+// process that may still run on a lost node does no harm.
+func (e *explainer) adviseDeletingPod(text string) {
+	isForced := e.slot.isOnLostNode() || e.slot.isTerminationOverdue()
+	e.advise(text+"; Kubernetes creates it again with new claims", e.kube.deletePodCommand(e.slot.pod, isForced))
+}
+
+func (e *explainer) unknownClaims() {
+	e.say("Store %d is Tombstone, but ebb cannot determine whether the claims of %s still have its data.", e.slot.pd.ID, e.slot)
+	e.view.addEvidence(e.finding, e.slot)
+	e.adviseCheckingAgain("keep the claims, because a new store can be starting on them; in a minute")
+
+	if e.slot.crash != nil {
+		e.advise("if the pod keeps failing, find out why: \"store is tombstone\" shows that the claims have the old data",
+			e.kube.kubectlCommand("logs %s -c %s --previous", e.slot.name, e.slot.crash.container.Name))
+	}
+}
+
+func (e *explainer) claimsWithoutStore() {
+	e.say("The spec wants %s, but an old claim keeps TiDB Operator from adding it with empty volumes.", e.slot)
+	e.adviseOnUnknownData()
+}
+
+// adviseOnUnknownData is for claims whose store PD has forgotten, or has never seen. ebb prints no deletion for them.
+func (e *explainer) adviseOnUnknownData() {
+	e.note("PD has no record that shows whose data is in the claims of %s", e.slot)
+	e.advise("the pod needs new claims; before you delete the old ones yourself, verify that no Region has a peer on a store that PD has forgotten",
+		advice.Orphans.On(e.kube.runPrefix(e.cluster)).String())
+}
+
+func (e *explainer) podHoldsClaims() {
+	e.say("Store %d is Tombstone, and its claims are being deleted, but %s still holds them.", e.slot.pd.ID, e.slot)
+	e.adviseDeletingPod("delete the pod")
+}
+
+func (e *explainer) kubeletSilent() {
+	node := e.slot.pod.Spec.NodeName
+
+	e.say("%s is alive, but the kubelet of %s has stopped reporting.", e.subject(), node)
+	e.advise("keep the pod, and repair the kubelet or the network of "+node, "")
+	e.adviseReplacement("or, if " + node + " must be removed")
+}
+
+func (e *explainer) volumeStranded() {
+	s := e.slot
+	stranded := s.findStrandedClaim()
+	place := cmp.Or(strings.Join(stranded.hosts, ", "), s.pod.Spec.NodeName, "its node")
+
+	e.say("%s cannot run: its volume %s exists only on %s, which is lost.", s, stranded.Name, place)
+	e.noteDeadStore()
+	e.advise("if the node can return, bring it back: the data is still there", "")
+
+	if s.hasStore() {
+		e.adviseReplacement("if it is permanently lost")
+	} else {
+		e.adviseOnUnknownData()
+	}
+}
+
+func (e *explainer) nodeLost() {
+	s, node := e.slot, e.slot.pod.Spec.NodeName
+
+	e.say("%s is on %s, which has stopped reporting.", s, node)
+	e.noteDeadStore()
+
+	if e.view.hasUnreadVolumes {
+		e.note("ebb could not read the volumes. A new pod can use them only if they are not local")
+	}
+
+	switch {
+	case s.checkProcessEnded().Result == yes:
+		e.advise("force-delete the pod, whose process has ended; the data is kept", e.kube.deletePodCommand(s.pod, true))
+	case s.node == nil:
+		e.advise("verify that the machine of "+node+" is powered off; Kubernetes removes the pods of a deleted node", "")
+	default:
+		e.advise("power off "+node+" (cloud console, IPMI), verify that it is off, and only then taint the node: Kubernetes then "+
+			"deletes its pods and detaches its volumes immediately; the data is kept",
+			fmt.Sprintf("%s taint nodes %s %s=nodeshutdown:NoExecute", e.kube.kubectl, node, taintOutOfService))
+	}
+
+	if e.view.hasUnreadVolumes && s.hasStore() {
+		e.adviseReplacement("or, if the volumes are local")
+	}
+}
+
+func (e *explainer) unschedulable() {
+	e.say("%s cannot be scheduled: %s", e.slot, strings.TrimSuffix(e.slot.schedulerMessage(), ".")+".")
+	e.noteDeadStore()
+	e.advise("add a node or a volume for the pod; more replicas would not help", "")
+
+	if e.slot.isDead() && e.slot.inspectClaims() == claimsNew {
+		e.adviseReplacement("its claims no longer have the data of the store")
+	}
+}
+
+func (e *explainer) duplicateAddress() {
+	s := e.slot
+
+	e.say("%s is in %s.", s, s.crash)
+	e.note("The volume does not have the data of store %d. PD rejects the new store until store %[1]d is Tombstone", s.pd.ID)
+	e.note("The claim stays: the new store starts on it then")
+	e.advise("if the old persistent volume still exists, bind the claim to it again", "")
+	e.adviseReplacement("if the data is lost")
+}
+
+func (e *explainer) crashing() {
+	s := e.slot
+	e.say("%s is in %s.", s, s.crash)
+
+	if s.crash.logErr != nil {
+		e.note("ebb could not read the log: %v", s.crash.logErr)
+	}
+
+	e.noteDeadStore()
+	e.advise("read the log, and correct the cause", e.kube.kubectlCommand("logs %s -c %s --previous", s.name, s.crash.container.Name))
+
+	switch {
+	case s.hasStore():
+		e.adviseReplacement("if it cannot be repaired")
+	case s.crash.isTombstone():
+		e.adviseOnUnknownData()
+	}
+}
+
+func (e *explainer) notStarting() {
+	s := e.slot
+
+	e.say("%s has had no store that is Up for more than %s.", s, humanize.Age(startTimeout))
+	e.noteDeadStore()
+	e.noteWaitingContainers()
+
+	if s.pod.Status.Phase == corev1.PodPending {
+		e.advise("read the events of the pod, and correct the cause", e.kube.kubectlCommand("describe pod %s", s.name))
+	} else {
+		e.advise("read the log, and correct the cause", e.kube.kubectlCommand("logs %s -c %s", s.name, s.component))
+	}
+
+	if s.hasStore() {
+		e.adviseReplacement("if it cannot be repaired")
+	}
+}
+
+func (e *explainer) starting() {
+	switch s := e.slot; {
+	case s.hasStore():
+		e.say("%s is restarting; its last heartbeat was %s ago.", e.subject(), humanize.Age(s.age))
+	case s.isTombstone():
+		e.say("Store %d is Tombstone, and %s has not registered a new store yet.", s.pd.ID, s)
+	default:
+		e.say("%s is starting, and has not registered its store yet.", s)
+	}
+
+	e.noteWaitingContainers()
+}
+
+func (e *explainer) noteWaitingContainers() {
+	for _, c := range e.slot.pod.Status.ContainerStatuses {
+		if w := c.State.Waiting; w != nil {
+			e.note("Container %s: %s", c.Name, strings.TrimSuffix(w.Reason+": "+w.Message, ": "))
+		}
+	}
+}
+
+// noteDeadStore adds the state of a dead store, and what a failover does about it. TiDB Operator 1.6 adds a pod for a
+// store that PD has shown as Down for five minutes (tryMarkAStoreAsFailure).
+func (e *explainer) noteDeadStore() {
+	s := e.slot
+	if !s.isDead() {
+		return
+	}
+
+	e.note("Store %d has sent no heartbeat for %s, and has %s", s.pd.ID, humanize.Age(s.age), humanize.CountWithNoun(s.pd.RegionCount, "Region"))
+
+	spec, status := e.cluster.component(s.component)
+	_, hasFailedOver := status.FailureStores[s.pd.ID.String()]
+
+	switch {
+	case hasFailedOver:
+		e.note("A failover has added a pod, which stays until this one is healthy again")
+	case spec == nil, e.cluster.Spec.Paused, e.view.nextRemoval() != nil:
+	case len(status.FailureStores) < ptr.Deref(spec.MaxFailoverCount, defaultMaxFailoverCount):
+		e.note("By default, a failover adds a pod 35 minutes after the last heartbeat, unless the store is Offline by then")
+	}
+}
+
+func (e *explainer) leadersEvicted() {
+	e.say("The scale-in of %s was reverted, but PD still evicts the leaders from store %d.", e.slot, e.slot.pd.ID)
+	e.advise("end the eviction", e.kube.pdCtlCommand(e.cluster, "scheduler remove evict-leader-scheduler-"+e.slot.pd.ID.String()))
+}
+
+func (e *explainer) failoverRecovering() {
+	e.say("All regular pods are healthy again. TiDB Operator is about to scale in %s, which a failover has added.", e.slot)
+}
+
+func (e *explainer) failoverEnded() {
+	component := e.slot.component
+	_, status := e.cluster.component(component)
+
+	e.say("All regular pods are healthy again, but after a failover, TiDB Operator keeps %s more than spec.%s.replicas of %s.",
+		humanize.Plural(len(status.FailureStores), "pod"), component, e.cluster.Name)
+
+	for _, id := range slices.Sorted(maps.Keys(status.FailureStores)) {
+		e.note("status.%s.failureStores lists store %s of pod/%s", component, id, status.FailureStores[id].PodName)
+	}
+
+	permanently := "scale in the extra pods now and after every failover"
+
+	if status.FailoverUID != "" {
+		e.advise("scale in the extra pods", e.kube.patchCommand(e.cluster, component, fmt.Sprintf(`"failover":{"recoverByUID":%q}`, status.FailoverUID)))
+		permanently = "or " + permanently
+	}
+
+	e.advise(permanently, e.kube.patchCommand(e.cluster, component, `"recoverFailover":true`))
+}
+
+// adviseReplacement adds the next step that replaces the store of the slot. condition starts its sentence.
+func (e *explainer) adviseReplacement(condition string) {
+	if e.slot.countMissingTargets() == 0 {
+		e.advise(condition+", replace the store; when it is Tombstone, ebb prints what remains to be done", e.command(advice.ScaleIn, "--wait"))
+		return
+	}
+
+	first := len(e.Remediations)
+	e.adviseTargets()
+	e.Remediations[first].Text = condition + ", replace the store: first " + e.Remediations[first].Text
+}
+
+// adviseTargets adds the steps after which enough stores are Up to take the Regions of the slot's store, and of
+// the stores of others.
+func (e *explainer) adviseTargets(others ...*slot) {
+	s := e.slot
+	coming := lists.Without(e.view.findComing(s.component), func(other *slot) bool { return other == s })
+	spec, _ := e.cluster.component(s.component)
+
+	switch {
+	case len(coming) > 0:
+		e.advise(fmt.Sprintf("let %s start, which will take its Regions; more replicas would not help", coming[0]), "")
+	case e.cluster.Spec.Paused:
+		e.advise("resume TiDB Operator, which cannot add a store while it is paused", e.kube.resumeCommand(e.cluster))
+	case spec != nil:
+		missing := s.countMissingTargets(others...)
+		e.advise(fmt.Sprintf("add %s to take its Regions; you can lower the replicas again at the end", humanize.Plural(missing, "store")),
+			e.kube.patchCommand(e.cluster, s.component, `"replicas":`+strconv.Itoa(spec.Replicas+missing)))
+	default:
+		e.advise("raise the replicas of its group, so that another store can take its Regions", "")
+	}
+
+	e.adviseCheckingAgain("when that store is Up")
+}
+
+// deleteCommand returns a command that deletes exactly one object, and does not wait for its finalizers. kubectl delete
+// has no flag for a precondition. options are further fields of DeleteOptions.
+func (k *kube) deleteCommand(of kind, object metav1.Object, options string) string {
+	body := fmt.Sprintf(`{"preconditions":{"uid":%q}%s}`, object.GetUID(), options)
+	path := fmt.Sprintf("/api/v1/namespaces/%s/%s/%s", k.namespace, of.Resource, object.GetName())
+
+	return fmt.Sprintf("echo %s | %s delete --raw %s -f - >/dev/null", shellword.Quote(body), k.kubectl, shellword.Quote(path))
+}
+
+func (k *kube) deleteClaimCommand(c *claim) string { return k.deleteCommand(claims, c, "") }
+
+// deletePodCommand returns the command that deletes a pod. With force, it does not wait for the kubelet.
+func (k *kube) deletePodCommand(pod *corev1.Pod, force bool) string {
+	if force {
+		return k.deleteCommand(pods, pod, `,"gracePeriodSeconds":0`)
+	}
+
+	return k.deleteCommand(pods, pod, "")
+}
+
+const deleteInstanceText = "delete the instance; TiDB Operator then adds one with a new name, takes the store offline, and " +
+	"deletes the pod and its volumes; this cannot be cancelled"
+
+// deleteInstanceCommand returns the command with which TiDB Operator 2 replaces a store. It never reuses the name.
+func (k *kube) deleteInstanceCommand(s *slot) string {
+	return k.kubectlCommand("delete %s %s --wait=false", s.component, shellword.Quote(s.instance.Name))
+}

@@ -1,0 +1,146 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
+)
+
+// This file has ebb kube run -- scale-in. It follows PingCAP's procedure "Recreate a TiKV Pod", with ebb's checks in place
+// of pd-ctl store delete.
+
+// unsupportedFlags are the flags of scale-in that need the hosts, or a process that ebb resume can replace. The forwarded
+// port is not reopened after a failure.
+var unsupportedFlags = []string{"--prune", "--rate", "--window", "--to", "--one-by-one"}
+
+// replace runs a scale-in that replaces the stores of pods. runEbb runs a command line of ebb.
+func (k *kube) replace(ctx context.Context, v *view, words []string, runEbb func(...string) error) error {
+	for _, flag := range unsupportedFlags {
+		if hasFlag(words, flag) {
+			return usage("remove "+flag+"; to wait until the store is Tombstone, use --wait", "%s is not supported on Kubernetes", flag)
+		}
+	}
+
+	selected, err := k.selectSlots(v, words)
+	if err != nil {
+		return err
+	}
+
+	for _, s := range lists.Where(selected, (*slot).hasStore) {
+		if err := k.checkReplaceable(s, selected); err != nil {
+			return err
+		}
+	}
+
+	if instances := lists.Where(selected, func(s *slot) bool { return s.instance != nil && s.hasStore() }); len(instances) > 0 {
+		return k.refuseForOperator2(instances, runEbb)
+	}
+
+	kept := lists.Where(selected, func(s *slot) bool { return s.intent == intentKeep && s.hasStore() })
+	if len(kept) > 0 && !printsJSON(words) {
+		k.Err.Hang("note: ", fmt.Sprintf("the spec keeps %s, so this replaces the store; to remove a store for good, reduce the replicas instead",
+			humanize.JoinAnd(lists.Map(kept, (*slot).String))))
+	}
+
+	if err := runEbb(words...); err != nil || hasFlag(words, "--dry-run") {
+		return err
+	}
+
+	return k.printTombstones(ctx, v.cluster, words)
+}
+
+func hasFlag(words []string, flag string) bool {
+	return slices.ContainsFunc(words, func(word string) bool { return word == flag || strings.HasPrefix(word, flag+"=") })
+}
+
+func printsJSON(words []string) bool {
+	return hasFlag(words, "--jq") || slices.ContainsFunc(words, func(word string) bool {
+		return word == "json" || word == "-ojson" || strings.HasSuffix(word, "=json")
+	})
+}
+
+// checkReplaceable returns an error unless ebb may take the store of s offline, together with those of selected.
+func (k *kube) checkReplaceable(s *slot, selected []*slot) error {
+	seeStuck := "for the next step: " + k.selfCommand("stuck")
+	_, status := s.view.cluster.component(s.component)
+
+	switch {
+	case s.intent == intentRemove && s.isManaged():
+		return fail(exitRefused, seeStuck, "replace store %d: the spec removes %s, so TiDB Operator scales it in", s.pd.ID, s)
+
+	case s.intent == intentReplace, s.isRecoveredByOperator(): // it would delete the claims without looking for peers
+		return fail(exitRefused, seeStuck, "replace store %d: TiDB Operator is to replace the volumes of %s itself", s.pd.ID, s)
+
+	case s.isLeaving(): // the command only continues
+
+	case s.intent != intentKeep && s.alive:
+		return fail(exitRefused, "find its process, and stop it first", "replace store %d: it is alive, but has no pod here", s.pd.ID)
+
+	case status.Phase == upgradePhase && s.alive:
+		return fail(exitRefused, "wait until the upgrade has finished", "replace store %d: the upgrade of %s would stop at it", s.pd.ID, s.component)
+
+	case s.countMissingTargets(selected...) > 0:
+		e := &explainer{finding: new(finding), kube: k, slot: s, view: s.view, cluster: s.view.cluster}
+		e.adviseTargets(selected...)
+
+		return fail(exitRefused, strings.TrimSuffix("first "+e.Remediations[0].Text+": "+e.Remediations[0].Command, ": "),
+			"replace store %d: too few other stores are Up to take its Regions", s.pd.ID)
+	}
+
+	return nil
+}
+
+// refuseForOperator2 runs the checks of a scale-in. Only if they pass does it print how TiDB Operator 2 replaces the stores.
+func (k *kube) refuseForOperator2(selected []*slot, runEbb func(...string) error) error {
+	const refusal = "TiDB Operator 2 would set the store Up again, so ebb does not scale it in"
+
+	ids := lists.Map(selected, func(s *slot) string { return s.pd.ID.String() })
+	if err := runEbb(string(advice.Check), "-N", strings.Join(ids, ",")); err != nil {
+		return fail(exitRefused, "fix what the checks have reported, and run the command again", "%s; the checks have not passed", refusal)
+	}
+
+	f := newFinding(selected[0]).conclude(no, "%s. The checks have passed.", refusal)
+	for _, s := range selected {
+		f.advise(deleteInstanceText, k.deleteInstanceCommand(s))
+	}
+
+	fmt.Fprintln(k.Out)
+
+	return cmp.Or(f.show(k.Out), error(silentExit(exitRefused)))
+}
+
+// printTombstones ends a command that has waited for stores. It prints the next steps for each pod whose store is Tombstone.
+func (k *kube) printTombstones(ctx context.Context, c *tidbCluster, words []string) error {
+	v, err := k.readSlots(ctx, c)
+	defer v.pd.close()
+
+	kept := lists.Where(v.slots, func(s *slot) bool { return s.intent == intentKeep })
+	found := lists.Map(lists.Where(kept, (*slot).isTombstone), k.explain)
+
+	switch {
+	case hasFlag(words, "--jq"): // the filter would not apply
+		return nil
+	case printsJSON(words) && len(found) > 0:
+		return printJSON(k.Out, "kube-stuck", stuckDocument{Namespace: k.namespace, Findings: found})
+	case printsJSON(words):
+		return nil
+	case err != nil, v.pdErr != nil, len(found) == 0 && slices.ContainsFunc(kept, (*slot).isLeaving):
+		k.Hint("when the store is Tombstone, for the commands that give its pod new claims: %s", k.selfCommand("stuck"))
+	}
+
+	for _, f := range found {
+		fmt.Fprintln(k.Out)
+
+		if err := f.show(k.Out); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
