@@ -125,11 +125,11 @@ func TestRunReachesPDThroughTheAPIServer(t *testing.T) {
 
 func TestStuckExplainsAScaleIn(t *testing.T) {
 	must(t, `kubectl patch -n tidb tidbcluster basic --type=merge -p '{"spec": {"tikv": {"replicas": 3}}}'`)
-	if out := ebb(t, 3, "stuck -n tidb").out; !strings.Contains(out, "has not started") {
-		t.Error("stuck does not say that the scale-in has not started")
+	if out := ebb(t, 0, "stuck -n tidb -o json").out; !strings.Contains(out, `"scale-in-starting"`) {
+		t.Error("stuck does not say that TiDB Operator is to start the scale-in")
 	}
 	must(t, "curl -s -X DELETE $PD/pd/api/v1/store/"+e2e.stores[3])
-	if out := ebb(t, 0, "stuck -n tidb").out; !strings.Contains(out, "store "+e2e.stores[3]) {
+	if out := ebb(t, 0, "stuck -n tidb").out; !strings.Contains(out, "Store "+e2e.stores[3]) {
 		t.Error("stuck does not say how far the scale-in is")
 	}
 	must(t, `

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -27,14 +28,16 @@ import (
 )
 
 // kubelet simulates the scheduler and the kubelets of all nodes. It renews the lease of each node that is
-// not silent. It runs the pods of TiDB Operator's backup manager as local processes, and only reports
-// other pods as running.
+// not silent. It runs the pods of TiDB Operator's backup manager as local processes, and the pods of a managed cluster as
+// stores of its playground. It only reports other pods as running.
 type kubelet struct {
 	kubernetes.Interface
 	*harness
 	port   int32
 	silent sync.Map // names of nodes
 	pdURLs sync.Map // by NAMESPACE/POD
+	// managed has a *managedCluster for each name.
+	managed sync.Map
 }
 
 // spare is the node that gets the pods of jobs. It is never silent.
@@ -131,12 +134,23 @@ func (k *kubelet) sync(ctx context.Context) error {
 	}
 	for i := range pods.Items {
 		pod := &pods.Items[i]
+		owner, _ := k.managed.Load(pod.Labels["app.kubernetes.io/instance"])
+		c, isManaged := owner.(*managedCluster)
+		isManaged = isManaged && pod.Namespace == "managed"
 		switch {
 		case pod.Spec.NodeName == "" && !k.hasClaims(ctx, pod):
+		case pod.Spec.NodeName == "" && isManaged:
+			err = k.schedule(ctx, c, pod, alive)
 		case pod.Spec.NodeName == "":
 			binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: pod.Name}, Target: corev1.ObjectReference{Kind: "Node", Name: spare}}
 			err = k.CoreV1().Pods(pod.Namespace).Bind(ctx, binding, metav1.CreateOptions{})
 		case !alive[pod.Spec.NodeName]:
+		case pod.DeletionTimestamp != nil && isManaged:
+			err = errors.Join(c.stopStore(ctx, pod.Name), k.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, *metav1.NewDeleteOptions(0)))
+		case pod.Status.Phase == corev1.PodPending && isManaged:
+			if err = k.startStore(ctx, c, pod); err == nil {
+				err = k.launch(ctx, pod)
+			}
 		case pod.DeletionTimestamp != nil:
 			err = k.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, *metav1.NewDeleteOptions(0))
 		case pod.Status.Phase == corev1.PodPending:

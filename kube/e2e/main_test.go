@@ -1,5 +1,5 @@
 // Package e2e runs ebb-kube against a real Kubernetes control plane, TiDB Operator and PD. Only the nodes
-// are simulated; see kubelet_test.go.
+// are simulated; see kubelet_test.go and managed_test.go.
 //
 // The namespace "tidb" has the cluster "basic", whose stores belong to a playground. TiDB Operator manages
 // the namespace "managed".

@@ -1,140 +1,275 @@
 package e2e
 
 import (
-	"context"
+	"encoding/json"
 	"fmt"
-	"net/url"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
-// managedCluster is the TidbCluster "shop", whose five TiKV pods TiDB Operator creates and scales. It has a
-// playground of its own, and joins a TidbCluster in the namespace "shared" for its PD.
-type managedCluster struct {
-	pd     string
-	stores []string // IDs, by the number of their pods
+// finding is an element of the JSON output of ebb kube stuck.
+type finding struct {
+	Object, Result, State string
+	Remediations          []struct{ Text, Command string }
 }
 
-func startManagedCluster(t *testing.T) *managedCluster {
-	pd, stores, err := e2e.runPlayground(t.Context(), "shop", "--stores=5", "--regions=100")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address, err := url.Parse(pd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	e2e.kubelet.pdURLs.Store("shared/basic-pd-0", pd)
-
-	// TiDB Operator recognizes its stores by their addresses.
-	for i, store := range stores {
-		must(t, fmt.Sprintf("ebb-playground fault new-address %s shop-tikv-%d.shop-tikv-peer.managed.svc --name shop", store, i))
-	}
-
-	// TiDB Operator connects to http://basic-pd.shared.svc.DOMAIN:2379. There is no DNS server, so the domain
-	// turns that name into the user of the URL.
-	must(t, `
-		kubectl create namespace shared
-		kubectl create -f - <<-END
-		apiVersion: pingcap.com/v1alpha1
-		kind: TidbCluster
-		metadata: {name: basic, namespace: shared}
-		spec: {pd: {replicas: 1}}
-		---
-		apiVersion: pingcap.com/v1alpha1
-		kind: TidbCluster
-		metadata: {name: shop, namespace: managed}
-		spec:
-		  version: v8.1.0
-		  cluster: {name: basic, namespace: shared, clusterDomain: "local@`+address.Hostname()+`"}
-		  tikv: {baseImage: pingcap/tikv, replicas: 5, requests: {storage: 1Gi}, config: {}}
-		END`+strings.Replace(pod("pd", "basic-pd-0", "node-pd", ""), "-n tidb", "-n shared", 1))
-	t.Cleanup(func() { e2e.bash(context.WithoutCancel(t.Context()), "kubectl delete -n managed tidbcluster shop") })
-
-	c := &managedCluster{pd, stores}
-	for i := range stores {
-		c.waitForLabel(t, i)
-	}
-	return c
-}
-
-// waitForLabel waits until TiDB Operator has matched a pod with its store.
-func (c *managedCluster) waitForLabel(t *testing.T, ordinal int) {
+func readFindings(t *testing.T) []finding {
 	t.Helper()
-	wait(t, fmt.Sprintf("kubectl get -n managed pod -l tidb.pingcap.com/store-id=%s | grep shop-tikv-%d", c.stores[ordinal], ordinal))
+	r := e2e.bash(t.Context(), "ebb kube stuck -n managed -o json")
+	var document struct{ Findings []finding }
+	if err := json.Unmarshal([]byte(r.out), &document); err != nil {
+		t.Fatalf("ebb kube stuck: %v: %s", err, r.errs)
+	}
+	return document.Findings
 }
 
-// waitForState waits until TiDB Operator has seen the store of a pod in a state.
-func (c *managedCluster) waitForState(t *testing.T, ordinal int, state string) {
+// waitForFinding waits until stuck reports a state with a result.
+func waitForFinding(t *testing.T, state, result string) {
 	t.Helper()
-	waitForStatus(t, fmt.Sprintf(`(.stores + .tombstoneStores)[%q].state == %q`, c.stores[ordinal], state))
+	wait(t, fmt.Sprintf(`(ebb kube stuck -n managed -o json || true) | jq -e 'any(.findings[]; .state == %q and .result == %q)'`, state, result))
 }
 
-func waitForStatus(t *testing.T, condition string) {
+// followAdvice runs only the commands that stuck prints, until it is silent and the pods match the spec. The states must
+// be among those that it reports meanwhile. It returns the commands.
+func (c *managedCluster) followAdvice(t *testing.T, states ...string) (commands []string) {
 	t.Helper()
-	wait(t, "kubectl get -n managed tidbcluster shop -o json | jq -e '.status.tikv | "+condition+"'")
+	settled := c.settledScript("$(kubectl get -n managed tidbcluster " + c.name + " -o jsonpath='{.spec.tikv.replicas}')")
+
+	var seen []string
+
+	for deadline := time.Now().Add(8 * time.Minute); ; time.Sleep(time.Second) {
+		found := readFindings(t)
+		if len(found) == 0 && e2e.must(t.Context(), settled) == nil {
+			break
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("the advice leads nowhere: %+v", found)
+		}
+
+		isNew := false
+		for _, f := range found {
+			if !slices.Contains(seen, f.State) {
+				seen, isNew = append(seen, f.State), true
+			}
+		}
+		if isNew {
+			t.Logf("$ ebb kube stuck -n managed\n%s", e2e.bash(t.Context(), "ebb kube stuck -n managed").out)
+		}
+
+		if len(found) > 0 && found[0].Result == "stuck" {
+			commands = append(commands, followSteps(t, found[0])...)
+		}
+	}
+
+	t.Logf("states: %s", strings.Join(seen, ", "))
+	for _, state := range states {
+		if !slices.Contains(seen, state) {
+			t.Errorf("stuck has never reported the state %s", state)
+		}
+	}
+	return commands
 }
 
-// setRate sets the number of peers that each store accepts in a minute.
-func (c *managedCluster) setRate(t *testing.T, rate int) {
+// followSteps runs the commands of a finding, except for its alternatives, and returns them.
+func followSteps(t *testing.T, f finding) (commands []string) {
 	t.Helper()
-	must(t, fmt.Sprintf(`curl -sf %s/pd/api/v1/stores/limit -d '{"type": "add-peer", "rate": %d}'`, c.pd, rate))
+	for _, step := range f.Remediations {
+		if step.Command == "" || strings.HasPrefix(step.Text, "or") || strings.HasPrefix(step.Command, "ebb kube stuck") {
+			continue
+		}
+		if strings.Contains(step.Command, " -- scale-in ") {
+			step.Command += " --yes"
+		}
+
+		r := e2e.bash(t.Context(), step.Command+" 2>&1")
+		t.Logf("$ %s\n%s", step.Command, r.out)
+
+		// TiDB Operator replaces an unscheduled pod as soon as its claim is gone.
+		isPodGone := strings.Contains(step.Command, "/pods/") && (strings.Contains(r.out, "(NotFound)") || strings.Contains(r.out, "(Conflict)"))
+		if r.code != 0 && !isPodGone {
+			t.Fatalf("exit code %d", r.code)
+		}
+		commands = append(commands, step.Command)
+	}
+	return commands
 }
 
-func TestScaleInByTiDBOperator(t *testing.T) {
-	c := startManagedCluster(t)
+// checkRepetition verifies that the deletions among commands, and a scale-in of the pod, spare the new store of a pod.
+func (c *managedCluster) checkRepetition(t *testing.T, ordinal int, commands []string) {
+	t.Helper()
+	describe := fmt.Sprintf("kubectl get -n managed pod/%s pvc/tikv-%[1]s -o jsonpath='{..metadata.uid} {..metadata.deletionTimestamp}'", c.pod(ordinal))
+	before := e2e.bash(t.Context(), describe).out
+
+	deletions := slices.DeleteFunc(slices.Clone(commands), func(command string) bool { return !strings.Contains(command, " delete ") })
+	if len(deletions) < 2 {
+		t.Errorf("the deletions are %q, want those of a claim and a pod", deletions)
+	}
+	for _, command := range deletions {
+		if r := e2e.bash(t.Context(), command); !strings.Contains(r.errs, "(Conflict)") {
+			t.Errorf("%s: no conflict: %s", command, r.errs)
+		}
+	}
+
+	ebb(t, 3, fmt.Sprintf("run %s -n managed -- scale-in -N %s --yes", c.name, c.pod(ordinal)))
+	must(t, fmt.Sprintf(`curl -sf %s/pd/api/v1/store/%s | jq -e '.store.state_name == "Up"'`, c.pd, c.store(ordinal)))
+
+	if after := e2e.bash(t.Context(), describe).out; after != before {
+		t.Errorf("the pod and its claim were %q, and are %q", before, after)
+	}
+}
+
+// The pod stays on its silent node. No failover adds a store, so the Regions have no target at first.
+func TestLostNodeWithThreeStores(t *testing.T) {
+	c := startManagedCluster(t, "three", 3, "")
+	old := c.store(1)
+
+	c.loseNode(t, 1)
+	waitForFinding(t, "volume-stranded", "stuck")
+	ebb(t, 3, "run three -n managed -- scale-in --yes -N "+c.pod(1))
+
+	commands := c.followAdvice(t, "volume-stranded", "tombstone-claims")
+	if c.store(1) == old {
+		t.Error("the pod still has its old store")
+	}
+	c.checkRepetition(t, 1, commands)
+
+	t.Run("the replicas are lowered again", func(t *testing.T) {
+		c.patch(t, `{"tikv": {"replicas": 3}}`)
+		c.followAdvice(t, "migrating")
+		must(t, `ebb kube display -n managed -o json | jq -e '.stores[-1].slot_state == "leftover-claim"'`)
+	})
+
+	t.Run("two replicas are too few", func(t *testing.T) {
+		c.patch(t, `{"tikv": {"replicas": 2}}`)
+		c.waitForStatus(t, `.phase == "Scale"`)
+
+		if commands := c.followAdvice(t); len(commands) != 1 || !strings.Contains(commands[0], `"replicas":3`) {
+			t.Errorf("the commands are %q, want one that restores the replicas", commands)
+		}
+	})
+}
+
+// The node is deleted, so the new pod is Pending. A failover adds the target store, and is undone at the end.
+func TestLostNodeWithFiveStores(t *testing.T) {
+	c := startManagedCluster(t, "five", 5, "")
+	must(t, "curl -sf "+c.pd+`/pd/api/v1/config -d '{"max-store-down-time": "30s"}'`)
+
+	// The harness has no pod garbage collection.
+	node := c.loseNode(t, 2)
+	must(t, fmt.Sprintf("kubectl delete node %s; kubectl delete -n managed pod %s --force", node, c.pod(2)))
+	c.waitForStatus(t, `(.failureStores | length) == 1 and ([.stores[] | select(.state == "Up")] | length) == 5`)
+
+	commands := c.followAdvice(t, "volume-stranded", "tombstone-claims", "failover-ended")
+	if slices.ContainsFunc(commands, func(command string) bool { return strings.Contains(command, `"replicas"`) }) {
+		t.Error("ebb has advised more replicas")
+	}
+	c.waitUntilSettled(t, 5)
+	c.checkRepetition(t, 2, commands)
+}
+
+func TestLiveStores(t *testing.T) {
+	c := startManagedCluster(t, "shop", 5, "")
 	ebb(t, 0, "stuck -n managed")
 
-	if t.Run("the replicas are raised again", c.testRevertedScaleIn) {
-		t.Run("the store of a middle pod is Tombstone", c.testMiddlePod)
+	for _, test := range []struct {
+		name string
+		run  func(*testing.T)
+	}{
+		{"a scale-in by TiDB Operator is reverted", c.testRevertedScaleIn},
+		{"a replacement is cancelled", c.testCancelledReplacement},
+		{"a store is replaced", c.testReplacement},
+		{"a pod is restarted", c.testRestart},
+		{"the cluster is paused", c.testPause},
+		{"TiDB Operator replaces a volume", c.testReplaceVolume},
+		{"TiKV is suspended", c.testSuspension},
+	} {
+		if !t.Run(test.name, test.run) {
+			return
+		}
 	}
 }
 
 func (c *managedCluster) testRevertedScaleIn(t *testing.T) {
 	c.setRate(t, 1)
-	must(t, `kubectl patch -n managed tidbcluster shop --type=merge -p '{"spec": {"tikv": {"replicas": 4}}}'`)
+	c.patch(t, `{"tikv": {"replicas": 4}}`)
 	c.waitForState(t, 4, "Offline")
+	ebb(t, 3, "run shop -n managed -- scale-in --yes -N "+c.pod(4))
 
 	// ebb cancels only after the replicas are restored.
-	refused := ebb(t, 3, "run shop -n managed -- cancel-offline --yes -N "+c.stores[4])
+	refused := ebb(t, 3, "run shop -n managed -- cancel-offline --yes -N "+c.pod(4))
 	_, hint, _ := strings.Cut(refused.errs, "first raise the replicas:")
 	must(t, command(t, hint, "kubectl", "patch"))
 
 	// TiDB Operator has finished scaling, and has left the store Offline.
-	waitForStatus(t, `.phase == "Normal"`)
-	stuck := ebb(t, 3, "stuck -n managed")
-	ebb(t, 0, strings.TrimPrefix(command(t, stuck.out, "ebb kube", "cancel-offline"), "ebb kube ")+" --yes")
+	c.waitForStatus(t, `.phase == "Normal"`)
+	must(t, command(t, e2e.bash(t.Context(), "ebb kube stuck -n managed").out, "ebb kube", "cancel-offline")+" --yes")
 
 	c.waitForState(t, 4, "Up")
 	must(t, "curl -sf "+c.pd+`/pd/api/v1/schedulers | jq -e 'all(. != "evict-leader-scheduler")'`)
-	ebb(t, 0, "stuck -n managed")
+	c.followAdvice(t)
 }
 
-func (c *managedCluster) testMiddlePod(t *testing.T) {
+func (c *managedCluster) testCancelledReplacement(t *testing.T) {
+	c.setRate(t, 1)
+	ebb(t, 0, "run shop -n managed -- check -N "+c.pod(1))
+	ebb(t, 0, "run shop -n managed -- scale-in --yes -N "+c.pod(1))
+	c.waitForState(t, 1, "Offline")
+
+	ebb(t, 0, "run shop -n managed -- cancel-offline --yes -N "+c.pod(1))
+	c.followAdvice(t)
+}
+
+func (c *managedCluster) testReplacement(t *testing.T) {
 	c.setRate(t, 600)
-	must(t, "curl -sf -X DELETE "+c.pd+"/pd/api/v1/store/"+c.stores[2])
-	c.waitForState(t, 2, "Tombstone")
 
-	const objects = "-n managed pod/shop-tikv-2 pvc/tikv-shop-tikv-2"
+	out := ebb(t, 0, "run shop -n managed -- scale-in --wait --yes -N "+c.pod(2)).out
+	commands := []string{command(t, out, "echo", "persistentvolumeclaims"), command(t, out, "echo", "pods")}
 
-	must(t, "kubectl annotate "+objects+" old=true")
-	must(t, command(t, ebb(t, 3, "stuck -n managed").out, "kubectl", "delete"))
-	wait(t, "kubectl get "+objects+" -o json | jq -e '.items | all(.metadata.annotations.old == null)'")
-	wait(t, "kubectl wait -n managed --for=condition=Ready pod/shop-tikv-2")
+	must(t, commands[0])
+	waitForFinding(t, "pod-holds-claims", "stuck")
+	must(t, commands[1])
 
-	// PD still has only the Tombstone store at this address, which is no reason to delete the new volume.
-	ebb(t, 0, "stuck -n managed")
-
-	// The simulated kubelet starts no TiKV.
-	must(t, "ebb-playground fault new-disk "+c.stores[2]+" --name shop")
-	c.stores[2] = strings.TrimSpace(e2e.bash(t.Context(), "ebb-playground status --name shop -o json | jq '.stores[-1].store_id'").out)
-
-	for i := range c.stores {
-		c.waitForLabel(t, i)
-		c.waitForState(t, i, "Up")
+	if more := c.followAdvice(t); len(more) > 0 {
+		t.Errorf("the replacement has also needed %q", more)
 	}
-	if out := ebb(t, 0, "stuck -n managed").out; !strings.HasPrefix(out, "No Backup, Restore or scale-in") {
-		t.Error("stuck still has a finding")
+	c.checkRepetition(t, 2, commands)
+}
+
+func (c *managedCluster) testRestart(t *testing.T) {
+	must(t, "kubectl delete -n managed pod "+c.pod(0))
+
+	if commands := c.followAdvice(t); len(commands) > 0 {
+		t.Errorf("a restart has needed %q", commands)
 	}
-	ebb(t, 0, "display -n managed")
+}
+
+// The scale-in leaves a claim behind, which the next scale-out deletes.
+func (c *managedCluster) testPause(t *testing.T) {
+	c.patch(t, `{"paused": true, "tikv": {"replicas": 4}}`)
+	waitForFinding(t, "scale-in-starting", "stuck")
+	c.followAdvice(t)
+
+	c.patch(t, `{"tikv": {"replicas": 5}}`)
+	if commands := c.followAdvice(t); len(commands) > 0 {
+		t.Errorf("a scale-out has needed %q", commands)
+	}
+}
+
+func (c *managedCluster) testReplaceVolume(t *testing.T) {
+	old := c.store(3)
+
+	must(t, "kubectl annotate -n managed pod "+c.pod(3)+" tidb.pingcap.com/replace-volume=true")
+	ebb(t, 3, "run shop -n managed -- scale-in --yes -N "+c.pod(3))
+
+	if commands := c.followAdvice(t); len(commands) > 0 || c.store(3) == old {
+		t.Errorf("store %s has become store %s, with the commands %q", old, c.store(3), commands)
+	}
+}
+
+func (c *managedCluster) testSuspension(t *testing.T) {
+	c.patch(t, `{"tikv": {"suspendAction": {"suspendStatefulSet": true}}}`)
+	wait(t, "! kubectl get -n managed pod -l app.kubernetes.io/instance=shop -o name | grep pod")
+	c.followAdvice(t, "suspended")
 }
