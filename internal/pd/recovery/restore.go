@@ -262,14 +262,16 @@ func (r *restorer) matchTopology(ctx context.Context, saved *cluster.Snapshot) (
 			advice.Text("when PD is back, "+r.sess.RestartAdvice(&n)))
 	}
 
+	// pd resume needs all dropped stores in one command.
 	dropped := droppedNodes(r.sess, saved)
-	ids := session.StoreIDs(dropped)
+	ids := slices.Sorted(slices.Values(session.StoreIDs(dropped)))
+	condition := humanize.PluralWord(len(ids), "was removed after the backup, do not start it", "were removed after the backup, do not start them")
 
-	for _, n := range dropped { // pd resume needs all of them in one command
+	for _, n := range dropped {
 		r.addWarning(riskDroppedStores,
 			fmt.Sprintf("the backup has %s, but the topology does not, or marks it as scaled in", n.Store),
-			advice.New("if store %d was removed after the backup, do not start it, "+
-				"and resume with: %v", n.Store.ID, advice.PDResume.On(r.sess.ClusterArgs).With(advice.Offline(ids...))))
+			advice.New("if %s %s, and resume with: %v",
+				cluster.StoresText(ids), condition, advice.PDResume.On(r.sess.ClusterArgs).With(advice.Offline(ids...))))
 	}
 
 	return shared
