@@ -142,6 +142,8 @@ var knownSequences = []string{
 	// The backup has two stores that the topology marks as scaled in.
 	"PD 8.5; alice: ebb scale-in -N 5,1 --yes; pd-ctl cancels the scale-in of store 5; bob: ebb pd backup; PD loses its data; " +
 		"bob: ebb pd restore --yes",
+	// There is nothing to watch after a cancellation.
+	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb cancel-offline -N 5 --yes; bob: ebb watch",
 	// A repair starts ahead of its queue.
 	"PD 8.5; alice: ebb scale-in -N 5,4 --one-by-one --prune --yes; store 4 dies; bob: ebb scale-in -N 4 --yes; " +
 		"the dead stores return; 3 minutes pass; a timer repeats the first command; bob: ebb prune --yes",
