@@ -92,6 +92,8 @@ type Reconciler struct {
 	// awaitsResume is set between ebb pd restore and ebb pd resume. resumedAt is the time when it was last cleared.
 	awaitsResume bool
 	resumedAt    time.Time
+	// remindedAt is the time when the operation last said that it waits for ebb pd resume.
+	remindedAt time.Time
 	// restoreMark identifies the last restore of PD before the operation.
 	restoreMark string
 	// startedBeforeResume is set if the plan was made while PD awaited ebb pd resume.

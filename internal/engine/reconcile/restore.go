@@ -15,17 +15,26 @@ import (
 // Between ebb pd restore and ebb pd resume, PD shows the leaving stores as Up, and may lack Regions. That state is
 // not reliable, so operations wait.
 
-// restorePollInterval is the time between two checks whether a restored PD has resumed.
-const restorePollInterval = 10 * time.Second
+const (
+	// restorePollInterval is the time between two checks whether a restored PD has resumed.
+	restorePollInterval = 10 * time.Second
+	// restoreReminderInterval is the time after which a waiting operation says again what it waits for.
+	restoreReminderInterval = 15 * time.Minute
+)
 
 // checkRestore reads whether PD awaits ebb pd resume, and reports when that begins and ends.
 func (r *Reconciler) checkRestore(ctx context.Context) error {
 	awaits, err := r.session.ReadAwaitsResume(ctx)
-	if err != nil || awaits == r.awaitsResume {
+	if err != nil {
 		return err
 	}
 
-	r.awaitsResume = awaits
+	if awaits == r.awaitsResume {
+		r.remindOfResume()
+		return nil
+	}
+
+	r.awaitsResume, r.remindedAt = awaits, r.env.Now()
 
 	if !awaits {
 		r.resumedAt = r.env.Now()
@@ -38,6 +47,13 @@ func (r *Reconciler) checkRestore(ctx context.Context) error {
 	r.config.Frontend.Report(NeedsAttention{Text: text})
 
 	return nil
+}
+
+func (r *Reconciler) remindOfResume() {
+	if r.awaitsResume && r.env.Now().Sub(r.remindedAt) >= restoreReminderInterval {
+		r.remindedAt = r.env.Now()
+		r.env.Progressf("still waiting until scheduling is resumed with: %v", advice.PDResume.On(r.clusterArgs))
+	}
 }
 
 // awaitResume delays the plan of a job that is continued until PD has resumed.

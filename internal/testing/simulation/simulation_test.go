@@ -42,6 +42,7 @@ var (
 
 // regressions are cases that have found a defect. They are part of every selection.
 var regressions = []string{
+	"seed-10006",
 	"seed-10064",
 	"seed-10164",
 	"unattended,1,sleep,1,cancel-last",
