@@ -93,6 +93,9 @@ func (p *Pass) Limits(ctx context.Context) *limits.State {
 	return lr.state()
 }
 
+// RefreshLimits makes the next call of [Pass.Limits] read the cluster again.
+func (p *Pass) RefreshLimits() { p.r.limits.progress = -1 }
+
 // Wish changes the store limits that this process wants until the operation ends. It drops a speed that is not
 // approved. After an error, which is reported as a warning, the wish is applied as soon as possible.
 func (p *Pass) Wish(ctx context.Context, edit func(*limits.ProcessWishes)) error {

@@ -236,6 +236,8 @@ func (m *Monitor) observeHeartbeats(latest *cluster.Snapshot) {
 	}
 }
 
+func (m *Monitor) isLive(id cluster.StoreID) bool { return slices.Contains(m.live, id) }
+
 // requestDiagnosis makes the next poll refresh the diagnosis.
 func (m *Monitor) requestDiagnosis() { m.nextDiagnosis = time.Time{} }
 

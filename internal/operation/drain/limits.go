@@ -11,6 +11,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -30,6 +31,8 @@ type Throttler struct {
 	refreshAt time.Time
 	// stalled are the stores whose migration has stalled. No store is cordoned while one of them is leaving.
 	stalled []cluster.StoreID
+	// live are the stores that were live at the last pass with a cordon. It is nil if the last pass had none.
+	live []cluster.StoreID
 }
 
 // NewThrottler returns a throttler for the stores that a monitor follows. A repair waits for no window and no pause.
@@ -70,6 +73,17 @@ func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 
 	stores := p.Stores.Where(func(store reconcile.Store) bool { return !store.Phase.HasReached(job.Tombstone) }).IDs()
 	cordoned := t.selectCordoned(p)
+
+	// A failure can end the cordon, because the Regions need other stores. It yields to the repair first, which says why.
+	if len(lists.Without(t.live, t.monitor.isLive)) > 0 {
+		p.RefreshLimits()
+		p.Limits(ctx)
+	}
+
+	t.live = nil
+	if len(cordoned) > 0 {
+		t.live = t.monitor.live
+	}
 
 	// After an error, the reconciler prints a warning and retries.
 	_ = p.Wish(ctx, func(wishes *limits.ProcessWishes) { wishes.Stores, wishes.Cordoned = stores, cordoned })
