@@ -87,7 +87,7 @@ func (s *Cluster) ReadStores(ctx context.Context) StoreList {
 // AddTopologyRemoval adds a step that removes nodes from the topology file. When it runs, the step skips
 // deployments that are not Finished or whose address another store has taken. when is a prefix for the
 // text of the step.
-func (s *Cluster) AddTopologyRemoval(p *preflight.Builder, when string, list []*Deployment) {
+func (s *Cluster) AddTopologyRemoval(plan *change.Plan, when string, list []*Deployment) {
 	step := change.Step{
 		Kind:   change.StepRemoveFromTopology,
 		Undo:   "from the backup that ebb saves next to the file",
@@ -125,7 +125,7 @@ func (s *Cluster) AddTopologyRemoval(p *preflight.Builder, when string, list []*
 	}
 
 	if len(list) > 0 {
-		p.Plan.Add(step)
+		plan.Add(step)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"ebb/internal/analysis/advice"
@@ -14,6 +15,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/host"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/probe"
 	"ebb/internal/operation/drain"
@@ -22,6 +24,7 @@ import (
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
 // Options configure [Run].
@@ -54,6 +57,9 @@ type removal struct {
 	planner *planner
 	plan    *Plan
 	request *reconcile.JobRequest
+	// leaving and targets are the nodes and the Prometheus targets that the plan has shown.
+	leaving []topology.Node
+	targets scrapeTargets
 	// note sets the note in the audit log.
 	note func(string)
 }
@@ -200,7 +206,15 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		return nil, err
 	}
 
-	o.addTargetSteps(newTargetEditor(p, o.planner.cluster), p.Stores, &c.Spec)
+	hostCluster := o.planner.cluster
+
+	o.leaving = o.planner.listLeavingNodes()
+	o.targets = listTargets(hostCluster, hostCluster.Topology, o.selectMonitored(hostCluster.Topology))
+	o.targets.approve(&c.Spec)
+
+	// The topology is edited last, so that an interrupted run still finds the nodes.
+	later := planNodeRemoval(hostCluster, newTargetEditor(p, hostCluster), o.leaving, o.targets)
+	c.Plan.Steps = slices.Concat(c.Plan.Steps, later.Steps)
 
 	return c, nil
 }
@@ -247,12 +261,12 @@ func (o *removal) proposeWriteOff(ctx context.Context, p *reconcile.Pass) (*reco
 	drain.PlanSpeed(sess, plan.Plan, report.Forecast, o.Speed, true)
 
 	o.plan = plan
-	o.noteUnfenced(plan.WriteOff.Steps)
+	o.noteUnfenced(plan.Steps)
 
 	c := o.confirmation(p.Stores)
-	c.HasStarted = plan.WriteOff.PendingSteps() == 0
+	c.HasStarted = plan.PendingSteps() == 0
 
-	c.Change = &reconcile.Change{Plan: &plan.WriteOff, Verify: func(ctx context.Context) error {
+	c.Change = &reconcile.Change{Plan: new(*plan.Plan), Verify: func(ctx context.Context) error {
 		p.Advance(job.Offline, p.Stores)
 		return planner.saveHostRecords(ctx)
 	}}
@@ -328,31 +342,58 @@ func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) rec
 		return reconcile.Fail(err)
 	}
 
-	o.dropUnapprovedTargetSteps(new(p.Spec()))
-
-	if o.plan.Forget.PendingSteps() > 0 {
-		if err := p.AwaitTiup(ctx); err != nil {
+	if len(o.leaving) > 0 {
+		if err := o.removeNodes(ctx, p); err != nil {
 			return reconcile.Retry(err)
 		}
-
-		if err := p.Session.File.Reload(); err != nil { // a node may have been added to the file during the wait
-			return reconcile.Retry(err)
-		}
-	}
-
-	// The steps were planned in an earlier pass, whose connections are closed.
-	current, _ := p.HostCluster(ctx, o.Fence.SSH) // a login does not need the stored hosts
-	o.planner.cluster.LogIn = current.LogIn
-
-	if err := p.Apply(ctx, &reconcile.Change{Plan: &o.plan.Forget}); err != nil {
-		return reconcile.Retry(err)
-	}
-
-	if reminder := o.planner.describeKeptTargets(new(p.Spec())); reminder != "" {
-		p.Session.Env.NextStepf("%s", reminder)
 	}
 
 	p.Advance(job.Removed, p.Stores)
 
 	return reconcile.Done()
+}
+
+// removeNodes plans the steps that follow the wait for PD, and applies them.
+func (o *removal) removeNodes(ctx context.Context, p *reconcile.Pass) error {
+	if err := p.AwaitTiup(ctx); err != nil {
+		return err
+	}
+
+	file := p.Session.File
+	if err := file.Reload(); err != nil { // a node may have been added to the file during the wait
+		return err
+	}
+
+	hostCluster, _ := p.HostCluster(ctx, o.Fence.SSH) // the nodes are in the topology, so they need no stored hosts
+
+	// The job can have been narrowed, and a new node can need the exporters of a host.
+	targets := o.targets.narrow(new(p.Spec()), listTargets(hostCluster, file.Topology, o.selectMonitored(hostCluster.Topology)))
+	plan := planNodeRemoval(hostCluster, newTargetEditor(p, hostCluster), o.leaving, targets)
+
+	if err := p.Apply(ctx, &reconcile.Change{Plan: plan}); err != nil {
+		return err
+	}
+
+	o.remindOfMonitoring(p.Session, targets)
+
+	return nil
+}
+
+// planNodeRemoval returns the plan that removes nodes from Prometheus, as far as they have targets, and from the topology.
+func planNodeRemoval(hostCluster *host.Cluster, editor targetEditor, nodes []topology.Node, targets scrapeTargets) *change.Plan {
+	plan := change.NewPlan(change.OpForceRemove, hostCluster.Snap)
+	plan.Topology = hostCluster.Request.Topology
+
+	var deployments []*host.Deployment
+
+	for _, n := range nodes {
+		d := hostCluster.DeploymentOf(&n)
+		d.Finished = true
+		deployments = append(deployments, &d)
+		targets.addStep(plan, editor, &d)
+	}
+
+	hostCluster.AddTopologyRemoval(plan, "when PD has replaced all peers: ", deployments)
+
+	return plan
 }

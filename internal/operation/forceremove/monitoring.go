@@ -1,16 +1,16 @@
 package forceremove
 
 import (
-	"context"
 	"slices"
 
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/host"
 	"ebb/internal/host/monitoring"
-	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
+	"ebb/internal/session"
 	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 
@@ -28,97 +28,73 @@ func newTargetEditor(p *reconcile.Pass, hostCluster *host.Cluster) targetEditor 
 	return monitoring.NewEditor(hostCluster, p.WarnOnce)
 }
 
-// removesTargets reports whether the plan removes the targets of a store from Prometheus. ebb resume
-// does not add that to a job.
-func (o *removal) removesTargets(hostCluster *host.Cluster, s reconcile.Store) bool {
-	if o.KeepMonitoring || s.Node.Instance == nil || !monitoring.IsDeployed(hostCluster.Topology) {
-		return false
+// scrapeTargets has the Prometheus targets to remove with each store. A store without an entry stays in Prometheus.
+type scrapeTargets map[cluster.StoreID][]string
+
+// selectMonitored returns the leaving nodes whose targets are removed. ebb resume does not add that to a job.
+func (o *removal) selectMonitored(t *topology.Topology) []topology.Node {
+	if o.KeepMonitoring || !monitoring.IsDeployed(t) {
+		return nil
 	}
 
-	if o.request.Resumed == nil {
-		return true
-	}
-
-	entry := s.In(&o.request.Resumed.Spec)
-
-	return entry == nil || entry.RemoveTargets
-}
-
-// leavesTopology reports whether the plan removes the node of a store. The node stays, and needs its targets, if
-// a new TiKV has its address.
-func (p *planner) leavesTopology(s reconcile.Store) bool {
-	return slices.ContainsFunc(p.all, func(one *fence.Store) bool { return one.StoreID == s.ID && one.Finished })
-}
-
-// addTargetSteps adds the steps that remove the stores from Prometheus once they are Tombstone, and
-// approves them in spec. The exporters of a host lose their targets with its last node.
-func (o *removal) addTargetSteps(editor targetEditor, stores reconcile.Stores, spec *job.Spec) {
-	hostCluster := o.planner.cluster
-
-	var (
-		steps []change.Step
-		gone  []string
-	)
-
-	for _, s := range stores {
-		if !o.planner.leavesTopology(s) || !o.removesTargets(hostCluster, s) {
-			continue
+	return lists.Where(o.leaving, func(n topology.Node) bool {
+		if o.request.Resumed == nil {
+			return true
 		}
 
-		d := hostCluster.DeploymentOf(&s.Node)
-		gone = append(gone, d.Node)
-		planned, goneWithIt := listTargets(&d, hostCluster.Topology, gone), gone
+		entry := reconcile.EntryOf(&o.request.Resumed.Spec, n)
 
-		step := editor.Step(&d, planned)
-		step.Text = "once Tombstone, " + step.Text
-		step.Do = func(ctx context.Context) (string, error) { // the host can have got a new node during the wait
-			current := listTargets(&d, hostCluster.ReloadTopology(), goneWithIt)
-			isStillRemovable := func(target string) bool { return slices.Contains(current, target) }
-
-			return editor.Step(&d, lists.Where(planned, isStillRemovable)).Do(ctx)
-		}
-
-		s.In(spec).RemoveTargets = true
-
-		if editor.HasServers() {
-			steps = append(steps, step)
-		}
-	}
-
-	o.plan.Forget.Steps = slices.Concat(steps, o.plan.Forget.Steps)
-	o.plan.Steps = slices.Concat(o.plan.WriteOff.Steps, o.plan.Forget.Steps)
+		return entry == nil || entry.RemoveTargets
+	})
 }
 
-// listTargets returns the targets of a store. It adds those of the host, unless the exporters are still needed
-// after the nodes have left t.
-func listTargets(d *host.Deployment, t *topology.Topology, nodes []string) []string {
+// listTargets returns the targets of nodes that leave t. The exporters of a host lose their targets with its last node.
+func listTargets(hostCluster *host.Cluster, t *topology.Topology, nodes []topology.Node) scrapeTargets {
+	targets := make(scrapeTargets)
 	gone := make(map[*topology.Instance]bool)
-	for _, node := range nodes {
-		gone[t.Instance(node)] = true
+
+	for _, n := range nodes {
+		in := n.Instance
+		gone[t.Instance(in.ID)] = true
+		units := topology.PlanDeletion(t, in, gone, hostCluster.Tenants, nil).ExporterUnits
+		targets[n.Store.ID] = append(in.MetricsAddresses(), monitoring.HostTargets(t, in.Host, units)...)
 	}
 
-	units := topology.PlanDeletion(t, d.Instance, gone, d.Cluster.Tenants, nil).ExporterUnits
-
-	return append(d.Instance.MetricsAddresses(), monitoring.HostTargets(t, d.Instance.Host, units)...)
+	return targets
 }
 
-// dropUnapprovedTargetSteps applies a change of the job that was made during the wait.
-func (o *removal) dropUnapprovedTargetSteps(spec *job.Spec) {
-	o.plan.Forget.Steps = slices.DeleteFunc(o.plan.Forget.Steps, func(step change.Step) bool {
-		entry := spec.Store(step.StoreID, "")
-		return step.Kind == change.StepRemoveTargets && (entry == nil || !entry.RemoveTargets)
-	})
+// approve records in spec which stores lose their targets.
+func (targets scrapeTargets) approve(spec *job.Spec) {
+	for id := range targets {
+		spec.Store(id, "").RemoveTargets = true
+	}
 }
 
-// describeKeptTargets returns a reminder of the targets that Prometheus still scrapes after the plan, or "".
-func (p *planner) describeKeptTargets(spec *job.Spec) string {
-	keepsTargets := slices.ContainsFunc(p.all, func(one *fence.Store) bool {
-		entry := spec.Store(one.StoreID, "")
-		return one.Finished && (entry == nil || !entry.RemoveTargets)
-	})
-	if !keepsTargets || !monitoring.IsDeployed(p.cluster.Topology) {
-		return ""
+// narrow returns the targets that spec still approves, and that are also in current.
+func (targets scrapeTargets) narrow(spec *job.Spec, current scrapeTargets) scrapeTargets {
+	narrowed := make(scrapeTargets)
+
+	for id, shown := range targets {
+		if entry := spec.Store(id, ""); entry != nil && entry.RemoveTargets {
+			narrowed[id] = lists.Where(shown, func(target string) bool { return slices.Contains(current[id], target) })
+		}
 	}
 
-	return monitoring.DescribeKeptNodes(p.cluster.Topology)
+	return narrowed
+}
+
+// addStep adds the step that removes the targets of a store, if it has an entry and there is a server to edit.
+func (targets scrapeTargets) addStep(plan *change.Plan, editor targetEditor, d *host.Deployment) {
+	if own, ok := targets[d.StoreID]; ok && editor.HasServers() {
+		step := editor.Step(d, own)
+		step.Text = "once Tombstone, " + step.Text
+		plan.Add(step)
+	}
+}
+
+// remindOfMonitoring prints the tiup command that updates Prometheus, if a node has left without its targets.
+func (o *removal) remindOfMonitoring(sess *session.Session, removed scrapeTargets) {
+	if len(removed) < len(o.leaving) && monitoring.IsDeployed(sess.Topology) {
+		sess.Env.NextStepf("%s", monitoring.DescribeKeptNodes(sess.Topology))
+	}
 }

@@ -16,6 +16,7 @@ import (
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
 // A Plan is the plan of force-remove with the evidence for it.
@@ -26,10 +27,6 @@ type Plan struct {
 	Unfenced []cluster.StoreID `json:"unfenced_accepted,omitempty"`
 	// Alternatives lists the alternatives if Regions would be lost.
 	Alternatives []Alternative `json:"alternatives,omitempty"`
-
-	// WriteOff has the steps that run before PD replaces the peers, and Forget those that run afterwards.
-	WriteOff change.Plan `json:"-"`
-	Forget   change.Plan `json:"-"`
 }
 
 // An Alternative is a manual recovery procedure that force-remove suggests when it refuses.
@@ -66,8 +63,7 @@ func (p *planner) addFindings(findings ...finding.Finding) {
 }
 
 // buildPlan inspects the machines and all Regions, and returns one plan for all stores. It fences
-// all of them, then marks them as destroyed in PD, and edits the topology last so that an interrupted run
-// still finds the nodes. pdctl is the pd-ctl command line to use in advice.
+// all of them, and then marks them as destroyed in PD. pdctl is the pd-ctl command line to use in advice.
 func (p *planner) buildPlan(ctx context.Context, pdctl string) (*Plan, error) {
 	p.builder = p.fencer.StartPlan(ctx, change.OpForceRemove)
 	p.all, p.pending = p.fencer.Stores()
@@ -91,8 +87,6 @@ func (p *planner) buildPlan(ctx context.Context, pdctl string) (*Plan, error) {
 		plan.Recheck = nil
 	}
 
-	var forgotten []*host.Deployment
-
 	for _, one := range p.all {
 		s := change.Step{
 			Kind:    change.StepForceDelete,
@@ -109,18 +103,7 @@ func (p *planner) buildPlan(ctx context.Context, pdctl string) (*Plan, error) {
 		}
 
 		plan.Add(s)
-
-		one.Finished = one.Node != "" && !one.IsReplaced() && !p.isRebuild
-		if one.Finished {
-			forgotten = append(forgotten, &one.Deployment)
-		}
 	}
-
-	plan.WriteOff = *plan.Plan
-	p.cluster.AddTopologyRemoval(p.builder, "when PD has replaced all peers: ", forgotten)
-
-	plan.Forget = *plan.Plan
-	plan.Forget.Steps, plan.Forget.Recheck = plan.Steps[len(plan.WriteOff.Steps):], nil
 
 	return plan, ctx.Err()
 }
@@ -337,11 +320,26 @@ func (p *planner) recheckBeforeDelete(ctx context.Context) error {
 	return change.CheckFindings(change.OpForceRemove, p.fencer.RejectNewWarnings(findings))
 }
 
+// listLeavingNodes returns the nodes that leave the topology. A node stays if a new TiKV has its address.
+func (p *planner) listLeavingNodes() (nodes []topology.Node) {
+	for i, one := range p.all {
+		if p.leavesTopology(one) {
+			nodes = append(nodes, p.fencer.Nodes[i])
+		}
+	}
+
+	return nodes
+}
+
+func (p *planner) leavesTopology(one *fence.Store) bool {
+	return one.Node != "" && !one.IsReplaced() && !p.isRebuild
+}
+
 // saveHostRecords records the location of the stores' data, so that prune can find it when the hosts
 // return.
 func (p *planner) saveHostRecords(ctx context.Context) error {
 	for _, one := range p.all {
-		if one.Finished {
+		if p.leavesTopology(one) {
 			if err := one.SaveHostRecord(ctx, state.RemovedHost{}); err != nil {
 				return err
 			}

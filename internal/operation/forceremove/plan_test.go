@@ -17,14 +17,16 @@ import (
 func forceRemove(f *fixture) (outcome, output string) {
 	f.Nodes = f.NodesOf(f.IDs...)
 
-	plan, err := newPlanner(&f.Fencer, false).buildPlan(f.Ctx, "pd-ctl")
+	planner := newPlanner(&f.Fencer, false)
+
+	plan, err := planner.buildPlan(f.Ctx, "pd-ctl")
 	if err != nil {
 		f.Fatal(err)
 	}
 
-	if outcome, output = f.Execute(f.Ctx, &plan.WriteOff); outcome == done {
+	if outcome, output = f.Execute(f.Ctx, plan.Plan); outcome == done {
 		// A failure shows in the recorded changes.
-		_, _ = plan.Forget.Run(f.Ctx, func(*change.Step) error { return nil }, nil)
+		_, _ = planNodeRemoval(f.Cluster, nil, planner.listLeavingNodes(), nil).Run(f.Ctx, func(*change.Step) error { return nil }, nil)
 	}
 
 	return outcome, fmt.Sprintln(output, plan.Alternatives)

@@ -222,7 +222,7 @@ func (p *planner) Plan() *change.Plan {
 		plan.View.Title = p.titleWithoutStores()
 	}
 
-	p.Cluster.AddTopologyRemoval(builder, "", leavingTopology)
+	p.Cluster.AddTopologyRemoval(plan, "", leavingTopology)
 	p.addTombstoneRemoval(leftUnclean)
 
 	return plan

@@ -179,7 +179,7 @@ func (e *editRepeater) repeatRemoval(ctx context.Context, p *reconcile.Pass, s r
 
 	builder := preflight.NewBuilder(change.OpPrune, sess.Snap, &hostCluster.Request)
 	sess.Env.ProgressOnce(nodeOf(s) + " was pruned, but is in the topology again")
-	hostCluster.AddTopologyRemoval(builder, "", []*host.Deployment{&deployment})
+	hostCluster.AddTopologyRemoval(builder.Plan, "", []*host.Deployment{&deployment})
 
 	err = p.Apply(ctx, &reconcile.Change{Plan: builder.Plan})
 	if err == nil && unit.Exists() {
