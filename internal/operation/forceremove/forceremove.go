@@ -1,13 +1,12 @@
-// Package forceremove removes dead stores without a migration. [Run] lists the order of work. Package fence proves
-// that the stores cannot run, and package loss that every Region keeps its majority.
+// Package forceremove removes dead stores without a migration. A [removal] takes their nodes out of the
+// topology, and a [rebuild] starts a new store in place of one. Package fence proves that the stores cannot run,
+// and package loss that every Region keeps its majority.
 package forceremove
 
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"ebb/internal/analysis/advice"
@@ -15,16 +14,11 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/host"
 	"ebb/internal/observe/evidence"
-	"ebb/internal/observe/probe"
 	"ebb/internal/operation/drain"
 	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
-	"ebb/internal/text/humanize"
-	"ebb/pdclient/cluster"
-	"ebb/topology"
 )
 
 // Options configure [Run].
@@ -50,18 +44,12 @@ type Reporter interface {
 	ShowAlternatives([]Alternative)
 }
 
-// removal is one run of force-remove.
-type removal struct {
+// A command is the part of one run of force-remove that a [removal] and a [rebuild] share.
+type command struct {
 	Options
-	// planner and plan are nil before the stores were checked.
-	planner *planner
-	plan    *Plan
 	request *reconcile.JobRequest
-	// leaving and targets are the nodes and the Prometheus targets that the plan has shown.
-	leaving []topology.Node
-	targets scrapeTargets
-	// note sets the note in the audit log.
-	note func(string)
+	// alternatives are those of the plan. They are shown if it is not approved.
+	alternatives []Alternative
 }
 
 // Run fences the named stores, marks them as destroyed in PD, waits until PD has replaced their
@@ -95,7 +83,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	return (&removal{Options: opts, request: request}).run(ctx, r)
+	return run(ctx, r, command{Options: opts, request: request})
 }
 
 // Resume continues a job of force-remove. The risks are those of the job.
@@ -109,204 +97,94 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 	opts.Rebuild = request.Resumed.Spec.HasRebuild()
 	opts.Speed = request.Resumed.Spec.Speed
 
-	return (&removal{Options: opts, request: request}).run(ctx, r)
+	return run(ctx, r, command{Options: opts, request: request})
 }
 
-func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
-	if o.Rebuild {
-		return (&rebuild{removal: o}).run(ctx, r)
+func run(ctx context.Context, r *reconcile.Reconciler, c command) error {
+	if c.Rebuild {
+		return (&rebuild{command: c}).run(ctx, r)
 	}
 
-	nodes := o.request.Nodes
-	resume := advice.New("to resume: %v", o.repeatCommand(r))
-	monitor, waitTasks := o.newMonitor(r)
-	monitor.WithoutEbb = append(monitor.WithoutEbb, "no node leaves the topology")
-	removeNodes := reconcile.Task{Name: "remove-from-topology", Due: reconcile.InPhase(job.Tombstone), Run: o.removeFromTopology}
+	return (&removal{command: c, note: r.Note}).run(ctx, r)
+}
 
-	o.note = r.Note
-
-	err := r.Run(ctx, reconcile.Operation{
-		Name:    change.OpForceRemove,
-		Target:  job.Removed,
-		Job:     o.request,
-		Propose: o.propose,
-		Tasks:   append(waitTasks, removeNodes),
-		Timeout: o.Timeout,
-		Resume:  resume,
-	}, nodes)
-
-	if o.plan != nil && !r.IsApproved() {
-		o.Reporter.ShowAlternatives(o.plan.Alternatives)
+// showAlternatives lists the recovery options after a plan that was not approved.
+func (c *command) showAlternatives(r *reconcile.Reconciler) {
+	if !r.IsApproved() {
+		c.Reporter.ShowAlternatives(c.alternatives)
 	}
-
-	if failure.KindOf(err) == failure.InProgress {
-		r.Env().Remarkf("without ebb, %s", humanize.JoinAnd(monitor.WithoutEbb))
-	}
-
-	if err == nil {
-		reportRemoval(ctx, r)
-	}
-
-	return err
 }
 
 // repeatCommand returns the command that continues the removal, without the flags that only a rebuild has.
-func (o *removal) repeatCommand(r *reconcile.Reconciler) advice.Command {
-	command := r.WithOwnFlags(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(o.request.Nodes)...))
-	if o.Speed == job.DefaultSpeed {
-		return command
+func (c *command) repeatCommand(r *reconcile.Reconciler) advice.Command {
+	repeat := r.WithOwnFlags(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(c.request.Nodes)...))
+	if c.Speed == job.DefaultSpeed {
+		return repeat
 	}
 
-	return command.With(advice.Speed(string(o.Speed)))
+	return repeat.With(advice.Speed(string(c.Speed)))
 }
 
 // newMonitor returns the monitor of the stores, and the tasks that run while PD replaces their peers.
-func (o *removal) newMonitor(r *reconcile.Reconciler) (*drain.Monitor, []reconcile.Task) {
-	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval}
-	if o.Speed != job.DefaultSpeed {
+func (c *command) newMonitor(r *reconcile.Reconciler) (*drain.Monitor, []reconcile.Task) {
+	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: c.Interval}
+	if c.Speed != job.DefaultSpeed {
 		monitor.WithoutEbb = []string{drain.WithoutTuner}
 	}
 
-	tuner := drain.NewTuner(&r.Session().Env, monitor, o.Speed)
+	tuner := drain.NewTuner(&r.Session().Env, monitor, c.Speed)
 
 	return monitor, []reconcile.Task{monitor.WaitForTombstone(job.Removed), monitor.Unblock(), tuner.Task(), tuner.RestoreTask()}
 }
 
-// reportRemoval reports the removed stores, and what remains on their hosts.
-func reportRemoval(ctx context.Context, r *reconcile.Reconciler) {
-	removed := r.Stores().In(job.Removed)
-	if len(removed) == 0 {
-		return
+// newFencer returns the fencer for the stores of a pass. It refuses while their replicas cannot be evaluated.
+func (c *command) newFencer(ctx context.Context, p *reconcile.Pass) (*fence.Fencer, error) {
+	if err := checkVotersKnown(ctx, p.Session); err != nil {
+		return nil, err
 	}
 
-	if !r.HasChanged() {
-		r.Env().Resultf("%s already removed", removed.WithVerb())
-		return
-	}
+	f := c.Fence.NewFencer(ctx, p, change.OpForceRemove)
+	f.Cluster.Request.Works = evidence.NewRequest(ctx, p.Session, f.Nodes).Works
 
-	r.ReportRemoved(removed)
-	r.Env().Remarkf("no files were deleted")
-
-	if prune := advice.Prune.On(r.Session().ClusterArgs, removed.IDs()...); prune.IsAvailable() {
-		r.Env().NextStepf("to delete the files later: %v", r.WithOwnFlags(prune))
-	}
-
-	probe.ReportRemainingNodes(ctx, r)
+	return f, nil
 }
 
-// propose checks all Regions and the hosts, and returns the plan that fences the stores and marks them as
-// destroyed in PD.
-func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
-	if err := p.CheckEditable(p.Stores, true); err != nil {
-		return nil, err
-	}
-
-	c, err := o.proposeWriteOff(ctx, p)
-	if err != nil {
-		return nil, err
-	}
-
-	hostCluster := o.planner.cluster
-
-	o.leaving = o.planner.listLeavingNodes()
-	o.targets = listTargets(hostCluster, hostCluster.Topology, o.selectMonitored(hostCluster.Topology))
-	o.targets.approve(&c.Spec)
-
-	// The topology is edited last, so that an interrupted run still finds the nodes.
-	later := planNodeRemoval(hostCluster, newTargetEditor(p, hostCluster), o.leaving, o.targets)
-	c.Plan.Steps = slices.Concat(c.Plan.Steps, later.Steps)
-
-	return c, nil
-}
-
-// proposeWriteOff returns the part of the plan that a removal and a rebuild share.
-func (o *removal) proposeWriteOff(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
-	sess := p.Session
-
-	if err := checkVotersKnown(ctx, sess); err != nil {
-		return nil, err
-	}
-
-	pdctl := "pd-ctl"
+// pdctlCommand returns the start of a pd-ctl command line for the leader of PD.
+func pdctlCommand(sess *session.Session) string {
 	if url := sess.Snap.LeaderURL(); url != "" {
-		pdctl = sess.PDCtlCommand(url)
+		return sess.PDCtlCommand(url)
 	}
 
-	f := o.Fence.NewFencer(ctx, p, change.OpForceRemove)
-	f.Cluster.Request.Risks = o.Risks
-	f.Cluster.Request.Works = evidence.NewRequest(ctx, sess, f.Nodes).Works
+	return "pd-ctl"
+}
 
-	planner := newPlanner(f, o.KeepMonitoring)
-	planner.isRebuild = o.Rebuild
-	o.planner = planner
-
-	var report *diagnose.Report
-
-	leaving := p.Stores.Except(reconcile.Store.HasLeft).IDs()
-	if !o.Rebuild {
-		planner.placementProblems, report = checkPlacement(ctx, sess, sess.Snap, leaving)
-	}
-
-	plan, err := planner.buildPlan(ctx, pdctl)
-	if err != nil {
-		return nil, err
-	}
-
-	if replaced := planner.listReplaced(); len(replaced) > 0 {
-		report = diagnoseWithNewStores(ctx, sess, leaving, replaced)
-	}
+// newConfirmation completes a plan that ends with the stores marked as destroyed, and asks for the address of each.
+// action is the format of that question, for the ID of a store. report, which can be nil, has the forecast of the
+// repair. The caller adds Change.Verify, and the steps of later tasks.
+func (c *command) newConfirmation(p *reconcile.Pass, planner *planner, report *diagnose.Report, action string) *reconcile.Confirmation {
+	plan := planner.plan
+	c.alternatives = plan.Alternatives
 
 	report = cmp.Or(report, new(diagnose.Report))
 	plan.Replicas = report.Replicas
-	drain.PlanSpeed(sess, plan.Plan, report.Forecast, o.Speed, true)
+	drain.PlanSpeed(p.Session, plan.Plan, report.Forecast, c.Speed, true)
 
-	o.plan = plan
-	o.noteUnfenced(plan.Steps)
-
-	c := o.confirmation(p.Stores)
-	c.HasStarted = plan.PendingSteps() == 0
-
-	c.Change = &reconcile.Change{Plan: new(*plan.Plan), Verify: func(ctx context.Context) error {
-		p.Advance(job.Offline, p.Stores)
-		return planner.saveHostRecords(ctx)
-	}}
-
-	return c, nil
-}
-
-// confirmation asks for the address of every store.
-func (o *removal) confirmation(stores reconcile.Stores) *reconcile.Confirmation {
-	c := &reconcile.Confirmation{
-		Plan:     o.plan.Plan,
-		Document: o.plan,
-		Spec:     job.Spec{Stores: o.request.Entries(stores), AcceptedRisks: o.Risks, Speed: o.Speed},
+	confirmation := &reconcile.Confirmation{
+		Plan:       plan.Plan,
+		Document:   plan,
+		Spec:       job.Spec{Stores: c.request.Entries(p.Stores), AcceptedRisks: c.Risks, Speed: c.Speed},
+		HasStarted: plan.PendingSteps() == 0,
+		Change:     &reconcile.Change{Plan: new(*plan.Plan)},
 	}
 
-	for _, s := range stores {
-		c.Phrases = append(c.Phrases, reconcile.Phrase{
-			Action: fmt.Sprintf("permanently remove store %d", s.ID),
+	for _, s := range p.Stores {
+		confirmation.Phrases = append(confirmation.Phrases, reconcile.Phrase{
+			Action: fmt.Sprintf(action, s.ID),
 			Text:   cmp.Or(s.Node.Address(), s.ID.String()), // a destroyed store may have no valid address
 		})
 	}
 
-	return c
-}
-
-// noteUnfenced makes the steps record in the audit log which stores are removed without a fence.
-func (o *removal) noteUnfenced(steps []change.Step) {
-	var unfenced []cluster.StoreID
-
-	for i, step := range steps {
-		steps[i].Do = func(ctx context.Context) (string, error) {
-			note, err := step.Do(ctx)
-			if _, isSkipped := errors.AsType[*change.SkipError](err); isSkipped {
-				unfenced = append(unfenced, step.StoreID)
-				o.note("accepted the risk that store " + cluster.IDList(unfenced) + " may still be running")
-			}
-
-			return note, err
-		}
-	}
+	return confirmation
 }
 
 // checkVotersKnown refuses while PD lacks a store that the topology has and Regions need, as after a
@@ -334,66 +212,4 @@ func checkVotersKnown(ctx context.Context, sess *session.Session) error {
 	}
 
 	return nil
-}
-
-// removeFromTopology removes the nodes once PD has replaced all peers.
-func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) reconcile.Result {
-	if err := p.Halted(); err != nil { // keep the nodes: Regions still need their data
-		return reconcile.Fail(err)
-	}
-
-	if len(o.leaving) > 0 {
-		if err := o.removeNodes(ctx, p); err != nil {
-			return reconcile.Retry(err)
-		}
-	}
-
-	p.Advance(job.Removed, p.Stores)
-
-	return reconcile.Done()
-}
-
-// removeNodes plans the steps that follow the wait for PD, and applies them.
-func (o *removal) removeNodes(ctx context.Context, p *reconcile.Pass) error {
-	if err := p.AwaitTiup(ctx); err != nil {
-		return err
-	}
-
-	file := p.Session.File
-	if err := file.Reload(); err != nil { // a node may have been added to the file during the wait
-		return err
-	}
-
-	hostCluster, _ := p.HostCluster(ctx, o.Fence.SSH) // the nodes are in the topology, so they need no stored hosts
-
-	// The job can have been narrowed, and a new node can need the exporters of a host.
-	targets := o.targets.narrow(new(p.Spec()), listTargets(hostCluster, file.Topology, o.selectMonitored(hostCluster.Topology)))
-	plan := planNodeRemoval(hostCluster, newTargetEditor(p, hostCluster), o.leaving, targets)
-
-	if err := p.Apply(ctx, &reconcile.Change{Plan: plan}); err != nil {
-		return err
-	}
-
-	o.remindOfMonitoring(p.Session, targets)
-
-	return nil
-}
-
-// planNodeRemoval returns the plan that removes nodes from Prometheus, as far as they have targets, and from the topology.
-func planNodeRemoval(hostCluster *host.Cluster, editor targetEditor, nodes []topology.Node, targets scrapeTargets) *change.Plan {
-	plan := change.NewPlan(change.OpForceRemove, hostCluster.Snap)
-	plan.Topology = hostCluster.Request.Topology
-
-	var deployments []*host.Deployment
-
-	for _, n := range nodes {
-		d := hostCluster.DeploymentOf(&n)
-		d.Finished = true
-		deployments = append(deployments, &d)
-		targets.addStep(plan, editor, &d)
-	}
-
-	hostCluster.AddTopologyRemoval(plan, "when PD has replaced all peers: ", deployments)
-
-	return plan
 }

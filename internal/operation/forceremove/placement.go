@@ -11,6 +11,7 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/probe"
+	"ebb/internal/operation/fence"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -47,28 +48,18 @@ func checkPlacement(
 	return report.PlacementProblems(), report
 }
 
-// listReplaced returns the stores whose address a new store will take, or has taken.
-func (p *planner) listReplaced() (replaced []*cluster.Store) {
-	for _, one := range p.all {
-		if p.isRebuild || one.IsReplaced() {
-			replaced = append(replaced, one.Record)
-		}
-	}
-
-	return replaced
-}
-
 // diagnoseWithNewStores returns the report for a cluster in which each replaced store has its successor, or nil. Only
 // its duration and its count of replicas are meaningful: a successor that has not registered yet has an invented ID,
 // and enough space.
 func diagnoseWithNewStores(
-	ctx context.Context, sess *session.Session, leaving []cluster.StoreID, replaced []*cluster.Store,
+	ctx context.Context, sess *session.Session, leaving []cluster.StoreID, replaced []*fence.Store,
 ) *diagnose.Report {
 	snap := *sess.Snap
 	snap.Stores, snap.Limits = slices.Clone(snap.Stores), maps.Clone(snap.Limits)
 	petabyte := cluster.Size{Bytes: 1 << 50, Known: true}
 
-	for i, old := range replaced {
+	for i, one := range replaced {
+		old := one.Record
 		if topology.Successor(snap.Stores, old) != nil {
 			continue
 		}

@@ -8,15 +8,15 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/loss"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/host"
 	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
-	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
-	"ebb/topology"
 )
 
 // A Plan is the plan of force-remove with the evidence for it.
@@ -37,56 +37,43 @@ type Alternative struct {
 	Command   string        `json:"command,omitempty"`
 }
 
-// A planner builds one plan, around the steps of a fencer.
+// A planner has the checks and the steps that a removal and a rebuild share, around those of a fencer. It is used
+// for one plan.
 type planner struct {
 	fencer *fence.Fencer
 	// cluster is the cluster of the fencer.
 	cluster *host.Cluster
-	// keepMonitoring is repeated in recommended commands.
-	keepMonitoring bool
-	// isRebuild keeps the nodes in the topology.
-	isRebuild bool
-	// placementProblems are the reasons for which a scale-in would find no target stores.
-	placementProblems []finding.Finding
-
 	builder *preflight.Builder
+	plan    *Plan
 	// all has one entry per node. pending omits the stores that are already deleted in PD.
 	all, pending []*fence.Store
 }
 
-func newPlanner(fencer *fence.Fencer, keepMonitoring bool) *planner {
-	return &planner{fencer: fencer, cluster: fencer.Cluster, keepMonitoring: keepMonitoring}
-}
+// startPlan inspects the machines and all Regions. The plan then has the steps that fence the stores.
+func startPlan(ctx context.Context, fencer *fence.Fencer) *planner {
+	p := &planner{fencer: fencer, cluster: fencer.Cluster, builder: fencer.StartPlan(ctx, change.OpForceRemove)}
+	p.all, p.pending = fencer.Stores()
 
-func (p *planner) addFindings(findings ...finding.Finding) {
-	p.builder.Plan.Findings = append(p.builder.Plan.Findings, findings...)
-}
-
-// buildPlan inspects the machines and all Regions, and returns one plan for all stores. It fences
-// all of them, and then marks them as destroyed in PD. pdctl is the pd-ctl command line to use in advice.
-func (p *planner) buildPlan(ctx context.Context, pdctl string) (*Plan, error) {
-	p.builder = p.fencer.StartPlan(ctx, change.OpForceRemove)
-	p.all, p.pending = p.fencer.Stores()
-
-	plan := &Plan{Plan: p.builder.Plan}
-	plan.Losses = p.fencer.Losses(ctx, p.cluster.Snap, plan.StoreIDs(), cluster.EvaluateLoss)
+	p.plan = &Plan{Plan: p.builder.Plan}
+	p.plan.Losses = fencer.Losses(ctx, p.cluster.Snap, p.plan.StoreIDs(), cluster.EvaluateLoss)
 
 	for _, one := range p.all {
 		p.addFindings(checkState(one))
 	}
 
-	p.checkLosses(plan, pdctl)
-	p.addFindings(p.fencer.CheckBystanders(ctx)...)
-	plan.Unfenced = p.fencer.AcceptUnfenced()
-	p.acceptRisks()
-	p.checkReplacement()
-	p.addFindings(diagnose.Check(p.cluster.Snap, p.cluster.Request.ClusterArgs, diagnose.UnsafeRecovery)...)
-	p.offerScaleIn()
-
 	if p.pending == nil { // an interrupted run has already deleted the stores
-		plan.Recheck = nil
+		p.plan.Recheck = nil
 	}
 
+	return p
+}
+
+func (p *planner) addFindings(findings ...finding.Finding) {
+	p.plan.Findings = append(p.plan.Findings, findings...)
+}
+
+// addForceDeletes adds the steps that mark the stores as destroyed in PD, which forceDelete does for one store.
+func (p *planner) addForceDeletes(forceDelete func(context.Context, cluster.StoreID) error) {
 	for _, one := range p.all {
 		s := change.Step{
 			Kind:    change.StepForceDelete,
@@ -95,17 +82,15 @@ func (p *planner) buildPlan(ctx context.Context, pdctl string) (*Plan, error) {
 				"which then replaces its peers",
 			Undo: change.NoUndo,
 			Done: !slices.Contains(p.pending, one),
-			Do:   change.StepFunc(p.cluster.Request.PD.ForceDeleteStore, one.StoreID),
+			Do:   change.StepFunc(forceDelete, one.StoreID),
 		}
 
 		if !s.Done && one == p.pending[0] { // a failure also prevents all later steps
 			s.Recheck = p.recheckBeforeDelete
 		}
 
-		plan.Add(s)
+		p.plan.Add(s)
 	}
-
-	return plan, ctx.Err()
 }
 
 // checkState checks that the store is silent and has not completed a regular scale-in.
@@ -139,39 +124,43 @@ func checkState(one *fence.Store) finding.Finding {
 	return found
 }
 
-// checkLosses checks that every Region keeps its majority without the stores.
-func (p *planner) checkLosses(plan *Plan, pdctl string) {
-	next, isDead := p.adviseOnLoss()
-
-	// A partitioned store still has its data, so no recovery is needed.
-	if isDead && plan.Losses.Lost > 0 && len(plan.Losses.Partitioned) == 0 {
-		plan.Alternatives = p.alternatives(plan.Losses, pdctl)
-
-		if restart := plan.Losses.MissingVotes.AdviseRestart(); !restart.IsZero() {
-			next = advice.OneOf(advice.New("%v; %s", restart, loss.RestartDanger), next)
-			plan.Alternatives = slices.Insert(plan.Alternatives, len(plan.Alternatives)-1, // before the unsafe recovery
-				Alternative{Title: "Let the pending voter catch up", Procedure: restart, Drawback: loss.RestartDanger})
-		}
-
-		for _, risk := range p.cluster.Snap.DRAutoSync.RecoveryRisks() {
-			p.addFindings(finding.Finding{Name: "dr-auto-sync", Result: finding.Warning, Summary: risk})
-		}
-	}
-
-	if p.isRebuild && p.pending == nil { // the store cannot start again
-		next = advice.Text("start the other dead stores, and keep the old data of this one")
-	}
-
-	mayMoveData := p.isRebuild && p.all[0].Node != "" // the node passes to the new store when that registers
-
-	for _, found := range plan.Losses.Findings(next) {
-		if p.pending == nil && !mayMoveData && found.Blocks() {
+// checkLosses checks that every Region keeps its majority without the stores. next is the advice if one does not. That
+// is only a warning if the plan has no step left that could lose data.
+func (p *planner) checkLosses(next advice.Advice, canLoseData bool) {
+	for _, found := range p.plan.Losses.Findings(next) {
+		if !canLoseData && found.Blocks() {
 			found.Result, found.Risk = finding.Warning, ""
 			found.Summary = "PD cannot replace the peers: " + found.Summary
 		}
 
 		p.addFindings(found)
 	}
+}
+
+// offerRecovery adds the alternatives to the plan if Regions would be lost, and returns the advice for those Regions.
+// pdctl is the pd-ctl command line to use in advice.
+func (p *planner) offerRecovery(pdctl string) advice.Advice {
+	plan := p.plan
+	next, isDead := p.adviseOnLoss()
+
+	// A partitioned store still has its data, so no recovery is needed.
+	if !isDead || plan.Losses.Lost == 0 || len(plan.Losses.Partitioned) > 0 {
+		return next
+	}
+
+	plan.Alternatives = p.alternatives(plan.Losses, pdctl)
+
+	if restart := plan.Losses.MissingVotes.AdviseRestart(); !restart.IsZero() {
+		next = advice.OneOf(advice.New("%v; %s", restart, loss.RestartDanger), next)
+		plan.Alternatives = slices.Insert(plan.Alternatives, len(plan.Alternatives)-1, // before the unsafe recovery
+			Alternative{Title: "Let the pending voter catch up", Procedure: restart, Drawback: loss.RestartDanger})
+	}
+
+	for _, risk := range p.cluster.Snap.DRAutoSync.RecoveryRisks() {
+		p.addFindings(finding.Finding{Name: "dr-auto-sync", Result: finding.Warning, Summary: risk})
+	}
+
+	return next
 }
 
 // adviseOnLoss returns the advice for Regions that would be lost. isDead reports whether none of the
@@ -206,89 +195,45 @@ func (p *planner) hasOnlyEmptyDisks() bool {
 	return !slices.ContainsFunc(p.all, func(one *fence.Store) bool { return !one.IsReplaced() })
 }
 
-// acceptRisks adds the fencing findings of each store to the plan, and applies --accept-risk.
-func (p *planner) acceptRisks() {
+// listFenceFindings returns the results of the inspection of each store that still needs a fence.
+func (p *planner) listFenceFindings() (findings []finding.Finding) {
 	for _, one := range p.pending {
-		p.addFindings(one.Findings...)
+		findings = append(findings, one.Findings...)
 	}
 
-	p.addFindings(preflight.AcceptRisks(p.builder.Plan.Findings, p.cluster.Request.Risks)...)
+	return findings
 }
 
-// offerScaleIn puts a scale-in first in the advice for each host that cannot be fenced. A scale-in needs nothing from
-// the host, and can be cancelled. It is offered only if the other checks show that PD can replace the peers.
-func (p *planner) offerScaleIn() {
-	findings := p.builder.Plan.Findings
-	others := lists.Without(findings, func(found finding.Finding) bool { return found.Name == "fencing" })
-	isStuck := slices.ContainsFunc(others, func(found finding.Finding) bool { return found.Name == "replacement" || found.Accepted })
-
-	if p.isRebuild || isStuck || finding.Verdict(others) != finding.OK {
-		return
-	}
-
-	command := advice.ScaleIn.On(p.cluster.Request.ClusterArgs).With(advice.ThenPrune, advice.CleanupNever)
-
-	for _, one := range p.pending {
-		if one.Node == "" || one.IsReplaced() { // there is no node to remove
-			return
-		}
-
-		command = command.WithStores(one.StoreID)
-	}
-
-	if p.keepMonitoring {
-		command = command.With(advice.KeepMonitoring)
-	}
-
-	p.fencer.Fallback = advice.New("scale in without deleting files, which needs no fence and can be cancelled: %v", command)
-
-	for i, found := range findings {
-		if found.Result == finding.Problem && !found.Accepted {
-			findings[i].Remediation = advice.OneOf(p.fencer.Fallback, found.Remediation)
-		}
-	}
-}
-
-// checkReplacement warns if PD will not replace the lost peers. This is not a refusal, because the stores
-// are dead either way.
-func (p *planner) checkReplacement() {
-	warn := func(variant, why string, next advice.Advice, danger string) {
-		p.addFindings(finding.Finding{
-			Name:        "replacement",
-			Result:      finding.Warning,
-			Summary:     "PD will not replace the lost replicas: " + why,
-			Variant:     variant,
-			Remediation: next,
-			Danger:      danger,
-		})
-	}
-
+// checkScheduling warns if PD does not schedule.
+func (p *planner) checkScheduling() {
 	if why := p.cluster.Snap.SchedulingStopReason(); why != "" {
-		warn("scheduling-stopped", why, advice.Diagnose.On(p.cluster.Request.ClusterArgs).Advice(), "")
-	}
-
-	if slices.ContainsFunc(p.all, (*fence.Store).IsReplaced) { // the placement check does not know the new store
-		return
-	}
-
-	for _, found := range p.placementProblems {
-		if found.Result == finding.Inconclusive {
-			p.addFindings(found)
-			continue
-		}
-
-		warn(found.Name, found.Summary, advice.OneOf(p.offerRebuild(), found.Remediation), found.Danger)
+		p.addFindings(warnOfNoReplacement("scheduling-stopped", why, advice.Diagnose.On(p.cluster.Request.ClusterArgs).Advice()))
 	}
 }
 
-// offerRebuild returns the advice to rebuild the store, or the zero value if that is not possible.
-func (p *planner) offerRebuild() advice.Advice {
-	one := p.all[0]
-	if len(p.all) > 1 || one.Node == "" || one.Unreachable || one.Record.Engine() != cluster.TiKV {
-		return advice.Advice{}
+// warnOfNoReplacement returns the finding that PD will not replace the lost peers. It is not a refusal, because the
+// stores are dead either way.
+func warnOfNoReplacement(variant, why string, next advice.Advice) finding.Finding {
+	return finding.Finding{
+		Name:        "replacement",
+		Result:      finding.Warning,
+		Summary:     "PD will not replace the lost replicas: " + why,
+		Variant:     variant,
+		Remediation: next,
 	}
+}
 
-	return advice.New("rebuild the store on its host: %v", advice.CheckFirst(one.Command(advice.ForceRemove).With(advice.Rebuild)))
+func (p *planner) checkUnsafeRecovery() {
+	p.addFindings(diagnose.Check(p.cluster.Snap, p.cluster.Request.ClusterArgs, diagnose.UnsafeRecovery)...)
+}
+
+// advance records that the stores are marked as destroyed, and reports those whose address a new TiKV is waiting for.
+func (p *planner) advance(pass *reconcile.Pass) {
+	pass.Advance(job.Offline, pass.Stores)
+
+	for _, one := range lists.Where(p.all, (*fence.Store).IsReplaced) {
+		p.cluster.Notify(one.Address + " is free: the new TiKV at this address will join when it next starts, within 15 s")
+	}
 }
 
 // recheckBeforeDelete runs before the first store is deleted. It verifies that every store is cleared and
@@ -318,37 +263,6 @@ func (p *planner) recheckBeforeDelete(ctx context.Context) error {
 	}
 
 	return change.CheckFindings(change.OpForceRemove, p.fencer.RejectNewWarnings(findings))
-}
-
-// listLeavingNodes returns the nodes that leave the topology. A node stays if a new TiKV has its address.
-func (p *planner) listLeavingNodes() (nodes []topology.Node) {
-	for i, one := range p.all {
-		if p.leavesTopology(one) {
-			nodes = append(nodes, p.fencer.Nodes[i])
-		}
-	}
-
-	return nodes
-}
-
-func (p *planner) leavesTopology(one *fence.Store) bool {
-	return one.Node != "" && !one.IsReplaced() && !p.isRebuild
-}
-
-// saveHostRecords records the location of the stores' data, so that prune can find it when the hosts
-// return.
-func (p *planner) saveHostRecords(ctx context.Context) error {
-	for _, one := range p.all {
-		if p.leavesTopology(one) {
-			if err := one.SaveHostRecord(ctx, state.RemovedHost{}); err != nil {
-				return err
-			}
-		} else if one.IsReplaced() {
-			p.cluster.Notify(one.Address + " is free: the new TiKV at this address will join when it next starts, within 15 s")
-		}
-	}
-
-	return nil
 }
 
 // alternatives returns the recovery options for Regions that would be lost, least costly first.

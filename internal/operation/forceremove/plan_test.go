@@ -17,12 +17,9 @@ import (
 func forceRemove(f *fixture) (outcome, output string) {
 	f.Nodes = f.NodesOf(f.IDs...)
 
-	planner := newPlanner(&f.Fencer, false)
-
-	plan, err := planner.buildPlan(f.Ctx, "pd-ctl")
-	if err != nil {
-		f.Fatal(err)
-	}
+	planner := startPlan(f.Ctx, &f.Fencer)
+	planner.planRemoval(f.Ctx, nil, "pd-ctl", false)
+	plan := planner.plan
 
 	if outcome, output = f.Execute(f.Ctx, plan.Plan); outcome == done {
 		// A failure shows in the recorded changes.

@@ -1,6 +1,7 @@
 package forceremove
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -29,14 +30,12 @@ const (
 	registrationInterval = 2 * time.Second
 )
 
-// rebuild is one run of force-remove --rebuild. It records no progress: PD and the host show what is left to do.
+// A rebuild is a run of force-remove --rebuild. It records no progress: PD and the host show what is left to do.
 //
 // PD marks a store as destroyed however few stores remain, and then lets a new store register at its address (8.5,
 // cluster.go, RemoveStore and putStoreImpl). The old store stays Offline until its peers are replaced.
 type rebuild struct {
-	removal *removal
-	// risks are the accepted risks that apply to a rebuild.
-	risks  []string
+	command
 	resume advice.Advice
 	// successor is nil until the new store has registered.
 	successor *cluster.Store
@@ -65,41 +64,37 @@ func selectRebuiltStores(snap *cluster.Snapshot, jobs *reconcile.Jobs, names []s
 }
 
 func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
-	o := b.removal
-	if err := checkRebuildable(r.Session(), o.request.Nodes); err != nil {
+	if err := checkRebuildable(r.Session(), b.request.Nodes); err != nil {
 		return err
 	}
 
 	// No flag replaces the fence on the host, or the majority.
-	b.risks = lists.Where(o.Risks, func(risk string) bool { return risk == finding.RiskLowSpace })
-	o.Risks, o.Fence.Hook = nil, fence.Hook{}
+	b.Risks = lists.Where(b.Risks, func(risk string) bool { return risk == finding.RiskLowSpace })
+	b.Fence.Hook = fence.Hook{}
 
-	old := o.request.Nodes[0].Store
+	old := b.request.Nodes[0].Store
 
-	command := o.repeatCommand(r).With(advice.Rebuild)
-	if len(b.risks) > 0 {
-		command = command.With(advice.AcceptRisk(b.risks...))
+	repeat := b.repeatCommand(r).With(advice.Rebuild)
+	if len(b.Risks) > 0 {
+		repeat = repeat.With(advice.AcceptRisk(b.Risks...))
 	}
 
-	b.resume = advice.New("to resume: %v", command)
-	_, waitTasks := o.newMonitor(r)
+	b.resume = advice.New("to resume: %v", repeat)
+	_, waitTasks := b.newMonitor(r)
 	start := reconcile.Task{Name: "start-new-store", Due: b.dueForStart, Run: reconcile.Retrying(b.startNewStore), Refresh: true}
 	finish := reconcile.Task{Name: "finish-rebuild", Due: b.dueForFinish, Run: finishRebuild}
 
 	err := r.Run(ctx, reconcile.Operation{
 		Name:    change.OpForceRemove,
 		Target:  job.Removed,
-		Job:     o.request,
+		Job:     b.request,
 		Propose: b.propose,
 		Tasks:   slices.Concat([]reconcile.Task{start}, waitTasks, []reconcile.Task{finish}),
-		Timeout: o.Timeout,
+		Timeout: b.Timeout,
 		Resume:  b.resume,
-	}, o.request.Nodes)
+	}, b.request.Nodes)
 	r.NoteRebuild(old.ID, b.result)
-
-	if o.plan != nil && !r.IsApproved() {
-		o.Reporter.ShowAlternatives(o.plan.Alternatives)
-	}
+	b.showAlternatives(r)
 
 	if err != nil || len(r.Stores().In(job.Removed)) == 0 {
 		return err
@@ -135,68 +130,79 @@ func checkRebuildable(sess *session.Session, nodes []topology.Node) error {
 	return nil
 }
 
-// propose returns the plan of a removal with the checks and the steps on the host.
+// propose checks all Regions and the host, and returns the plan of the rebuild.
 func (b *rebuild) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
 	if err := p.CheckEditable(p.Stores.Where(isMarkedOffline), false); err != nil {
 		return nil, err
 	}
 
-	c, err := b.removal.proposeWriteOff(ctx, p)
+	fencer, err := b.newFencer(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 
-	pending := b.removal.planner.pending
+	planner := startPlan(ctx, fencer)
+	report := diagnoseWithNewStores(ctx, p.Session, p.Stores.Except(reconcile.Store.HasLeft).IDs(), planner.all)
+	isMarked := planner.pending == nil
 
-	onHost, err := b.planOnHost(ctx, p, len(pending) > 0 && !pending[0].IsReplaced())
-	if err != nil {
+	onHost, err := b.planOnHost(ctx, p, !isMarked && !planner.all[0].IsReplaced())
+	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return nil, err
 	}
 
-	findings := slices.Clone(c.Plan.Findings)
-	if onHost.Err() != nil { // the refusal of the host has better advice than a fence hook
-		findings = lists.Without(findings, func(f finding.Finding) bool { return f.Risk == fence.RiskUnfenced })
-	}
+	// The protection is stored immediately before the store is marked as destroyed. Until then the store can still
+	// return, and a rebuild that ends earlier must not restrict its later removal.
+	protect := func(ctx context.Context) error { return p.ProtectRebuild(ctx, b.request.Entries(p.Stores)[0]) }
 
-	c.Plan.Findings = append(withoutRisks(findings), onHost.Findings...)
+	planner.planRebuild(onHost, protect, pdctlCommand(p.Session))
+
+	c := b.newConfirmation(p, planner, report, "replace store %d with an empty store")
 	c.Plan.Steps = slices.Concat(c.Plan.Steps, onHost.Steps)
-	c.Plan.View.IsRebuild = true
-	c.Phrases[0].Action = fmt.Sprintf("replace store %d with an empty store", p.Stores[0].ID)
-	c.Spec.AcceptedRisks = b.risks
+	c.Change.Verify = func(context.Context) error {
+		planner.advance(p)
+		return nil
+	}
 
-	entry := &c.Spec.Stores[0]
+	if isMarked {
+		c.OnApproved = protect
+	}
 
 	for _, step := range onHost.Steps {
-		if step.Kind == change.StepMoveData {
+		if entry := &c.Spec.Stores[0]; step.Kind == change.StepMoveData {
 			entry.Host, entry.Deletions = step.Host, append(entry.Deletions, step.Path)
 		}
 	}
 
-	protectNode(p, c)
-
 	return c, nil
 }
 
-// protectNode makes a rebuild store its protection immediately before it marks the store as destroyed. Until then the
-// store can still return, and a rebuild that ends earlier must not restrict its later removal.
-func protectNode(p *reconcile.Pass, c *reconcile.Confirmation) {
-	protect := func(ctx context.Context) error { return p.ProtectRebuild(ctx, c.Spec.Stores[0]) }
-	steps := c.Change.Plan.Steps
+// planRebuild adds the checks of a rebuild, including those of onHost, and the step that calls protect and marks the
+// store as destroyed. Recommended commands use pdctl.
+func (p *planner) planRebuild(onHost *change.Plan, protect func(context.Context) error, pdctl string) {
+	p.plan.View.IsRebuild = true
 
-	i := slices.IndexFunc(steps, func(s change.Step) bool { return s.Kind == change.StepForceDelete && !s.Done })
-	if i < 0 {
-		c.OnApproved = protect
-		return
+	next := p.offerRecovery(pdctl)
+	if p.pending == nil { // the store cannot start again
+		next = advice.Text("start the other dead stores, and keep the old data of this one")
 	}
 
-	markDestroyed := steps[i].Do
-	steps[i].Do = func(ctx context.Context) (string, error) {
+	mayMoveData := p.all[0].Node != "" // the node passes to the new store when that registers
+	p.checkLosses(next, p.pending != nil || mayMoveData)
+
+	isHostRefused := onHost.Err() != nil // its refusal has better advice than a fence hook
+	p.addFindings(lists.Without(p.listFenceFindings(), func(f finding.Finding) bool { return isHostRefused && f.Risk == fence.RiskUnfenced })...)
+
+	p.checkScheduling()
+	p.checkUnsafeRecovery()
+	p.plan.Findings = append(withoutRisks(p.plan.Findings), onHost.Findings...)
+
+	p.addForceDeletes(func(ctx context.Context, id cluster.StoreID) error {
 		if err := protect(ctx); err != nil {
-			return "", err
+			return err
 		}
 
-		return markDestroyed(ctx)
-	}
+		return p.cluster.Request.PD.ForceDeleteStore(ctx, id)
+	})
 }
 
 func isMarkedOffline(s reconcile.Store) bool {
@@ -226,12 +232,12 @@ func (b *rebuild) planOnHost(ctx context.Context, p *reconcile.Pass, willFence b
 		return plan, nil
 	}
 
-	onHost, err := prune.PlanRebuild(ctx, p, b.removal.request, b.removal.Fence.SSH, willFence)
+	onHost, err := prune.PlanRebuild(ctx, p, b.Fence.SSH, b.request.Command.Overrides, willFence)
 	if err != nil {
 		return nil, err
 	}
 
-	preflight.AcceptRisks(onHost.Findings, b.risks)
+	preflight.AcceptRisks(onHost.Findings, b.Risks)
 
 	plan.Findings, plan.Steps = onHost.Findings, append(plan.Steps, onHost.Steps...)
 	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return nil, b.checkUnneeded(ctx, p) }
@@ -273,7 +279,7 @@ func (b *rebuild) checkUnneeded(ctx context.Context, p *reconcile.Pass) error {
 		return &change.ClusterChangedError{Command: change.OpForceRemove, Changes: []string{old.String() + " is not marked as destroyed"}}
 	}
 
-	fencer := b.removal.Fence.NewFencer(ctx, p, change.OpForceRemove)
+	fencer := b.Fence.NewFencer(ctx, p, change.OpForceRemove)
 	if err := fencer.ProbeWrites(ctx, snap); err != nil {
 		return err
 	}
@@ -325,7 +331,7 @@ func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
 	b.result.NewStoreID = b.successor.ID
 	p.Session.Env.Progressf("store %d has registered in place of store %d", b.successor.ID, old.ID)
 
-	hostCluster, err := p.HostCluster(ctx, b.removal.Fence.SSH)
+	hostCluster, err := p.HostCluster(ctx, b.Fence.SSH)
 	if err != nil || hostCluster.Removed.Of(p.Stores[0].ID).Abandoned {
 		return err
 	}

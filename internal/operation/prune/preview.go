@@ -54,7 +54,7 @@ func (pr *Pruner) Preview(
 		})
 	}
 
-	planner, err := pr.newPlanner(ctx, p, pr.proposedScope)
+	planner, err := pr.selectTeardowns(ctx, p, pr.proposedScope)
 	if err != nil {
 		return nil, nil, err
 	}

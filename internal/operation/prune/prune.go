@@ -3,7 +3,7 @@
 //
 // [Pruner.Propose] has the order of a prune, and hands the last two stages to the reconciler:
 //
-//  1. Select: newPlanner chooses the paths and units of each store, within its scope (scope.go, teardown.go).
+//  1. Select: selectTeardowns chooses the paths and units of each store, within its scope (scope.go, teardown.go).
 //  2. Inspect: planChange reads PD and the hosts, and runs the checks (inspect.go, drained.go, checks.go,
 //     ownership.go).
 //  3. Decide: a pure function turns the results for each host into a hostPlan (decide.go), from which the steps
@@ -138,7 +138,7 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		return nil, err
 	}
 
-	planner, err := pr.newPlanner(ctx, p, pr.proposedScope)
+	planner, err := pr.selectTeardowns(ctx, p, pr.proposedScope)
 	if err != nil {
 		return nil, err
 	}

@@ -52,7 +52,7 @@ func (pr *Pruner) tearDown(ctx context.Context, p *reconcile.Pass) error {
 
 	spec := p.Spec()
 
-	planner, err := pr.newPlanner(ctx, p, func(s reconcile.Store) deletionScope { return approvedScope(&spec, s) })
+	planner, err := pr.selectTeardowns(ctx, p, func(s reconcile.Store) deletionScope { return approvedScope(&spec, s) })
 	if err != nil {
 		return err
 	}
@@ -94,16 +94,14 @@ func storesOf(td *teardown, stores reconcile.Stores) reconcile.Stores {
 	return stores.Where(func(s reconcile.Store) bool { return keyOf(s) == td.Key() })
 }
 
-// newPlanner selects the paths and units to delete with each store of a pass.
-func (pr *Pruner) newPlanner(
-	ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) deletionScope,
-) (*planner, error) {
+// newPlanner returns a planner that has the state of the cluster, and no teardowns yet.
+func newPlanner(ctx context.Context, p *reconcile.Pass, ssh *session.SSHOptions) (*planner, error) {
 	sess := p.Session
 	if sess.Snap.Members == nil {
 		return nil, fmt.Errorf("read the PD members: %w", sess.Snap.Unread[cluster.FieldMembers])
 	}
 
-	hostCluster, err := p.HostCluster(ctx, pr.Options.SSH)
+	hostCluster, err := p.HostCluster(ctx, ssh)
 	if err != nil {
 		return nil, err
 	}
@@ -113,26 +111,35 @@ func (pr *Pruner) newPlanner(
 		return nil, err
 	}
 
-	planner := &planner{
-		Cluster:        hostCluster,
-		Scopes:         make(map[string]deletionScope),
-		Cleanup:        pr.Options.Cleanup,
-		IsSweep:        len(pr.Options.Names) == 0 && !pr.Unattended,
-		AwaitsResume:   sess.IsAwaitingResume(ctx, sess.Snap),
-		PostponeAll:    pr.Unattended,
-		Concurrent:     p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
-		Now:            sess.Env.Now(),
-		KeepMonitoring: pr.Options.KeepMonitoring && monitoring.IsDeployed(sess.Topology),
-		KeepData:       pr.Options.KeepData,
-		Overrides:      pr.Request.Command.Overrides,
-		Disks:          disks,
-		Confirmed:      pr.Options.Confirmed,
-		Status:         sess.Status.StoreStatusVia,
+	return &planner{
+		Cluster:      hostCluster,
+		Scopes:       make(map[string]deletionScope),
+		AwaitsResume: sess.IsAwaitingResume(ctx, sess.Snap),
+		Concurrent:   p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
+		Now:          sess.Env.Now(),
+		Disks:        disks,
+		Status:       sess.Status.StoreStatusVia,
+	}, nil
+}
+
+// selectTeardowns returns a planner with the paths and units to delete with each store of a pass.
+func (pr *Pruner) selectTeardowns(ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) deletionScope) (*planner, error) {
+	planner, err := newPlanner(ctx, p, pr.Options.SSH)
+	if err != nil {
+		return nil, err
 	}
+
+	planner.Cleanup = pr.Options.Cleanup
+	planner.IsSweep = len(pr.Options.Names) == 0 && !pr.Unattended
+	planner.PostponeAll = pr.Unattended
+	planner.KeepMonitoring = pr.Options.KeepMonitoring && monitoring.IsDeployed(p.Session.Topology)
+	planner.KeepData = pr.Options.KeepData
+	planner.Overrides = pr.Request.Command.Overrides
+	planner.Confirmed = pr.Options.Confirmed
 
 	for _, s := range p.Stores {
 		scope := scopeOf(s)
-		scope.RemoveTargets = scope.RemoveTargets && pr.mayRemoveTargets(sess.Topology)
+		scope.RemoveTargets = scope.RemoveTargets && pr.mayRemoveTargets(p.Session.Topology)
 		planner.Scopes[keyOf(s)] = scope
 	}
 

@@ -32,18 +32,16 @@ type Rebuild struct {
 }
 
 // PlanRebuild inspects the host of the only store of a pass, which must be in the topology. willFence is set if the
-// unit will be stopped and masked before the steps run.
-func PlanRebuild(
-	ctx context.Context, p *reconcile.Pass, request *reconcile.JobRequest, ssh *session.SSHOptions, willFence bool,
-) (Rebuild, error) {
-	pr := &Pruner{Options: Options{SSH: ssh}, Request: request}
-
-	planner, err := pr.newPlanner(ctx, p, func(reconcile.Store) deletionScope {
-		return deletionScope{IsRebuild: true, KeepData: true, IsUnlimited: true}
-	})
+// unit will be stopped and masked before the steps run. Recommended commands repeat overrides.
+func PlanRebuild(ctx context.Context, p *reconcile.Pass, ssh *session.SSHOptions, overrides []string, willFence bool) (Rebuild, error) {
+	planner, err := newPlanner(ctx, p, ssh)
 	if err != nil {
 		return Rebuild{}, err
 	}
+
+	planner.Overrides = overrides
+	planner.Scopes[keyOf(p.Stores[0])] = deletionScope{IsRebuild: true, KeepData: true, IsUnlimited: true}
+	planner.Select(p.Stores.Nodes())
 
 	planner.counts = &peerCounts{StoreList: planner.Cluster.ReadStores(ctx)}
 	td := planner.Teardowns[0]
