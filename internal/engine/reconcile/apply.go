@@ -51,11 +51,11 @@ func (r *Reconciler) ApplyBeforeJob(ctx context.Context, nodes []topology.Node, 
 // Apply makes a change, if its checks pass and the approval covers each of its steps. No prompt and no wait for
 // the lock comes between the checks and the steps.
 func (p *Pass) Apply(ctx context.Context, c *Change) error {
-	if !p.r.IsApproved() {
+	if !p.ledger.isApproved() {
 		return fmt.Errorf("%s: no plan was approved", c.Plan.Command)
 	}
 
-	p.r.logFindings(ctx, "plan", c.Plan.Findings)
+	p.shared.logFindings(ctx, "plan", c.Plan.Findings)
 
 	if err := c.Plan.Err(); err != nil {
 		return err
@@ -84,19 +84,17 @@ func (p *Pass) Apply(ctx context.Context, c *Change) error {
 
 // applyPlan implements the protocol of every change.
 func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
-	r := p.r
-
 	p.Report(ChangeStarted{plan})
 	defer p.Report(ChangeFinished{plan})
 
 	isUndo := hasStep(plan, func(r rule) bool { return r.isUndo })
 
-	if err := r.audit.begin(ctx, cmp.Or(r.op.Name, plan.Command), r.op.AuditTarget, r.Stores(), r.jobID()); err != nil {
+	if err := p.ledger.beginAudit(ctx, cmp.Or(p.ledger.op.Name, plan.Command)); err != nil {
 		if !isUndo || ctx.Err() != nil || isFatal(err) {
 			return err
 		}
 
-		r.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
+		p.shared.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
 	}
 
 	lock := p.newLock(plan.Command, lockKeyOf(plan))
@@ -111,8 +109,8 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 	}
 
 	if !p.isBackedUp() && hasStep(plan, func(r rule) bool { return r.isIrreversible }) {
-		r.config.Backup.SaveBeforeChange(ctx, p.Session)
-		r.update(p.Stores, func(s *Store) { s.isBackedUp = true })
+		p.shared.config.Backup.SaveBeforeChange(ctx, p.Session)
+		p.ledger.update(p.Stores, func(s *Store) { s.isBackedUp = true })
 	}
 
 	rechecked := *plan
@@ -120,8 +118,8 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 
 	admit := func(step *change.Step) error { return p.admitStep(ctx, lock, plan, step) }
 	_, err := rechecked.Run(ctx, admit, func(o change.Outcome) {
-		logStep(r.log, o)
-		r.noteStart(o)
+		logStep(p.shared.env.Log, o)
+		p.ledger.noteStart(o)
 		p.Report(StepFinished{plan, o})
 	})
 
@@ -145,11 +143,11 @@ func lockKeyOf(plan *change.Plan) string {
 // recheck refreshes the state, runs the preflight checks and compares the result with the spec.
 func (p *Pass) recheck(ctx context.Context, plan *change.Plan) (*change.Plan, error) {
 	if err := p.Session.CheckTopologyUnchanged(plan); err != nil {
-		return nil, fmt.Errorf("%s: %w", plan.Command, p.r.audit.noteUnchanged(err))
+		return nil, fmt.Errorf("%s: %w", plan.Command, p.shared.audit.noteUnchanged(err))
 	}
 
 	if hasStep(plan, func(r rule) bool { return r.covers != nil }) {
-		if err := p.r.checkCovered(ctx, p.Stores); err != nil {
+		if err := p.ledger.checkCovered(ctx, p.Stores); err != nil {
 			return nil, err
 		}
 	}
@@ -163,7 +161,7 @@ func (p *Pass) recheck(ctx context.Context, plan *change.Plan) (*change.Plan, er
 		return nil, err
 	}
 
-	p.r.logFindings(ctx, "recheck", fresh.Findings)
+	p.shared.logFindings(ctx, "recheck", fresh.Findings)
 
 	findings := fresh.Findings
 	if plan.Command != change.OpScaleIn && plan.Command != change.OpPrune {
@@ -214,7 +212,9 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 }
 
 func (p *Pass) isNewWarning(f *finding.Finding) bool {
-	wasShown := slices.ContainsFunc(p.r.approval.warnings, func(shown finding.Key) bool { return shown.Covers(f.Key()) })
+	approved := read(p.ledger, func() []finding.Key { return p.ledger.approval.warnings })
+	wasShown := slices.ContainsFunc(approved, func(shown finding.Key) bool { return shown.Covers(f.Key()) })
+
 	return isDanger(f) && !wasShown
 }
 
@@ -249,7 +249,7 @@ func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Pl
 		}
 	}
 
-	if err := p.r.checkStepCovered(ctx, step); err != nil {
+	if err := p.ledger.checkStepCovered(ctx, step); err != nil {
 		return err
 	}
 
@@ -285,19 +285,12 @@ func (p *Pass) writeUndoRecord(ctx context.Context, s *change.PlannedStore) erro
 		Limit:       s.Limit,
 		EvictLeader: s.EvictLeader,
 		Regions:     s.Regions,
-		Actor:       p.r.env.Actor,
-		Reason:      p.r.reason(),
+		Actor:       p.shared.env.Actor,
+		Reason:      p.ledger.reason(),
 		Since:       p.Session.Now().UTC().Truncate(time.Second),
 	}
 
 	return undo.Write(ctx, p.Session.State)
-}
-
-// noteStart records that a step has set a store Offline. From now on, its cancellation stops the queue.
-func (r *Reconciler) noteStart(o change.Outcome) {
-	if o.Step.Kind == change.StepSetOffline && o.Result == change.Done {
-		r.update(r.Stores().WithID(o.Step.StoreID), func(s *Store) { s.hasStarted = true })
-	}
 }
 
 func logStep(log *slog.Logger, o change.Outcome) {
@@ -311,8 +304,8 @@ func (p *Pass) recordChange(err error) error {
 
 	switch {
 	case err == nil, isPartial:
-		p.r.audit.setChanged()
-	case isStale && !p.HasChanged():
+		p.shared.audit.setChanged()
+	case isStale && !p.shared.audit.hasChanged():
 		return failure.WithHint(err, stale.Hint()+"; nothing was changed")
 	}
 
@@ -320,7 +313,10 @@ func (p *Pass) recordChange(err error) error {
 }
 
 // JobID returns the ID of the job that the operation runs, or "" if it has none.
-func (p *Pass) JobID() string { return p.r.jobID() }
+func (p *Pass) JobID() string {
+	id, _ := p.ledger.storedJob()
+	return id
+}
 
 // WithLock calls do with the lock of the cluster held, if the spec still covers the stores of the task.
 // It is for a long step that needs the lock only for a short part of its work.
@@ -332,7 +328,7 @@ func (p *Pass) WithLock(ctx context.Context, operation string, do func(context.C
 		return err
 	}
 
-	if err := p.r.checkCovered(ctx, p.Stores); err != nil {
+	if err := p.ledger.checkCovered(ctx, p.Stores); err != nil {
 		return err
 	}
 
@@ -341,9 +337,9 @@ func (p *Pass) WithLock(ctx context.Context, operation string, do func(context.C
 	return nil
 }
 
-func (r *Reconciler) logFindings(ctx context.Context, stage string, findings []finding.Finding) {
+func (sh *shared) logFindings(ctx context.Context, stage string, findings []finding.Finding) {
 	for _, f := range findings {
-		r.log.DebugContext(ctx, "check", "stage", stage, "name", f.Name, "result", f.Result.String(),
+		sh.env.Log.DebugContext(ctx, "check", "stage", stage, "name", f.Name, "result", f.Result.String(),
 			"stores", f.Stores, "summary", f.Summary, "evidence", f.Evidence)
 	}
 }

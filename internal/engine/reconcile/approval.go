@@ -28,12 +28,9 @@ type approval struct {
 	// warnings are the warnings of the last confirmed plan.
 	warnings []finding.Key
 	spec     job.Spec
-	// job is nil if the approval is not stored in PD. Its Spec is not used.
-	job *job.Job
-	// isNewJob is set if this process has created the job.
-	isNewJob bool
-	// status is the status that this process last stored, by the name of the store.
-	status map[string]job.StoreStatus
+	// job is nil if the approval is not stored in PD. Its Spec is not used. storage has it.
+	job     *job.Job
+	storage job.Storage
 }
 
 // keptJobs is how many finished jobs stay in PD.
@@ -48,35 +45,39 @@ func isJobLost(err error) bool {
 	return isInvalid || errors.Is(err, job.ErrNotFound)
 }
 
-func (r *Reconciler) jobID() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+// storedJob returns the ID of the job, and where it is stored. The ID is "" if the approval is not stored in PD.
+func (l *ledger) storedJob() (string, job.Storage) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
-	if r.approval.job == nil {
-		return ""
+	if l.approval.job == nil {
+		return "", job.Storage{}
 	}
 
-	return r.approval.job.ID
+	return l.approval.job.ID, l.approval.storage
+}
+
+// beginAudit writes the entry of the command in the audit log, unless it exists.
+func (l *ledger) beginAudit(ctx context.Context, command string) error {
+	id, _ := l.storedJob()
+	return l.shared.audit.begin(ctx, command, l.op.AuditTarget, l.allStores(), id)
 }
 
 // reason returns the value of --reason, or else the reason of the job that the command continues.
-func (r *Reconciler) reason() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (l *ledger) reason() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
-	if r.config.Reason != "" || r.approval.job == nil {
-		return r.config.Reason
+	if l.shared.config.Reason != "" || l.approval.job == nil {
+		return l.shared.config.Reason
 	}
 
-	return r.approval.job.Reason
+	return l.approval.job.Reason
 }
 
 // approvedSpec returns a copy of the approval of this process.
-func (r *Reconciler) approvedSpec() job.Spec {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	return r.approval.spec.Clone()
+func (l *ledger) approvedSpec() job.Spec {
+	return read(l, func() job.Spec { return l.approval.spec.Clone() })
 }
 
 // confirm asks for the approval of a plan, and stores it.
@@ -84,22 +85,22 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 	c.Plan.View.AfterChanges = r.HasChanged()
 	r.noteLimits(ctx, sess, c)
 
-	if r.op.Job != nil {
-		c.Plan.Findings = append(c.Plan.Findings, r.describeDecision(r.op.Job)...)
-		c.setDigest(sess.Snap.ClusterID(), r.op.Name)
+	if r.ledger.op.Job != nil {
+		c.Plan.Findings = append(c.Plan.Findings, r.advisor.describeDecision(r.ledger.op.Job)...)
+		c.setDigest(sess.Snap.ClusterID(), r.ledger.op.Name)
 	}
 
-	r.logFindings(ctx, "confirmation", c.Plan.Findings)
+	r.shared.logFindings(ctx, "confirmation", c.Plan.Findings)
 
-	err := r.config.Frontend.Confirm(ctx, c)
-	r.log.InfoContext(ctx, "confirmation", "operation", c.Plan.Command, "interactive", r.config.Interactive, "error", err)
+	err := r.shared.config.Frontend.Confirm(ctx, c)
+	r.env.Log.InfoContext(ctx, "confirmation", "operation", c.Plan.Command, "interactive", r.shared.config.Interactive, "error", err)
 
 	if refused := r.checkDigest(c.Plan.Digest); refused != nil {
 		return refused
 	}
 
 	if later := c.LaterRefusal; later != nil && errors.Is(err, ErrDryRun) {
-		return r.addRiskHint(failure.Refused.New("a queued store cannot start: "+reasonOf(later), remediationOf(later)), later)
+		return r.newReport().addRiskHint(failure.Refused.New("a queued store cannot start: "+reasonOf(later), remediationOf(later)), later)
 	}
 
 	if err != nil {
@@ -113,7 +114,7 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 	}
 
 	if err := r.storeApproval(ctx, sess, c); err != nil {
-		return fmt.Errorf("%s: %w", c.Plan.Command, r.audit.noteUnchanged(err))
+		return fmt.Errorf("%s: %w", c.Plan.Command, r.shared.audit.noteUnchanged(err))
 	}
 
 	r.markApproved(ctx)
@@ -141,13 +142,13 @@ func (r *Reconciler) checkDigest(digest string) error {
 		return nil
 	}
 
-	q := r.op.Job
-	approve := "to approve this plan: " + r.config.SameCommand(nil, advice.Yes, advice.Digest(digest))
-	isReviewed := r.config.Interactive || r.config.Digest != ""
+	q := r.ledger.op.Job
+	approve := "to approve this plan: " + r.shared.config.SameCommand(nil, advice.Yes, advice.Digest(digest))
+	isReviewed := r.shared.config.Interactive || r.shared.config.Digest != ""
 
 	switch {
-	case r.config.Digest != "" && r.config.Digest != digest:
-		return failure.Refused.New("the digest does not match the plan", "to review the plan: "+r.config.SameCommand(nil, advice.DryRun))
+	case r.shared.config.Digest != "" && r.shared.config.Digest != digest:
+		return failure.Refused.New("the digest does not match the plan", "to review the plan: "+r.shared.config.SameCommand(nil, advice.DryRun))
 	case r.IsDryRun():
 		r.approvalHint = approve
 	case q.Resumed != nil && !q.isVerified && !isReviewed:
@@ -159,29 +160,34 @@ func (r *Reconciler) checkDigest(digest string) error {
 
 // storeApproval makes a confirmed plan the approval of this process, and records it in PD and on this machine.
 func (r *Reconciler) storeApproval(ctx context.Context, sess *session.Session, c *Confirmation) error {
-	q, a := r.op.Job, &r.approval // no background task runs during a confirmation
-	a.addShown(c.Plan)
-	a.spec = c.Spec.Clone()
+	l, q, spec := r.ledger, r.ledger.op.Job, c.Spec.Clone()
+
+	switch {
+	case q == nil:
+	case q.isVerified: // the plan omits the directories of an unreachable host, so the verified spec is used instead
+		spec = q.Resumed.Spec.Clone()
+	case l.op.Name == change.OpForceRemove:
+		for i := range spec.Stores {
+			spec.Stores[i].ApprovedAt = sess.Now().UTC().Truncate(time.Second)
+		}
+	}
+
+	l.write(func() {
+		l.approval.addShown(c.Plan)
+		l.approval.spec = spec.Clone()
+	})
 
 	if q == nil {
 		return nil
 	}
 
-	r.jobs = storageOf(sess)
-
-	if q.isVerified { // the plan omits the directories of an unreachable host, so the verified spec is used instead
-		a.job, a.spec = q.Resumed, q.Resumed.Spec.Clone()
-		return r.beginJob(ctx)
-	}
-
-	if r.op.Name == change.OpForceRemove {
-		for i := range a.spec.Stores {
-			a.spec.Stores[i].ApprovedAt = sess.Now().UTC().Truncate(time.Second)
-		}
+	storage := storageOf(sess)
+	if q.isVerified {
+		return r.beginJob(ctx, storage, q.Resumed)
 	}
 
 	if q.Resumed == nil {
-		if err := r.protectFiles(ctx, sess, q.Command.Stores); err != nil {
+		if err := r.shared.protectFiles(ctx, sess, q.Command.Stores); err != nil {
 			return err
 		}
 	}
@@ -190,22 +196,21 @@ func (r *Reconciler) storeApproval(ctx context.Context, sess *session.Session, c
 		return nil
 	}
 
-	stored, err := r.storeJob(ctx, q)
+	stored, err := r.storeJob(ctx, storage, &spec)
 	if err != nil {
 		return err
 	}
 
-	a.job = stored
-	r.logLocalError(LocalApprovals(&r.env).Extend(a.job, &a.spec))
+	r.shared.logLocalError(LocalApprovals(r.env).Extend(stored, &spec))
 
-	return r.beginJob(ctx)
+	return r.beginJob(ctx, storage, stored)
 }
 
 // storeJob creates the job, or adds the approval of this process to the job that it repeats.
-func (r *Reconciler) storeJob(ctx context.Context, q *JobRequest) (*job.Job, error) {
-	a := &r.approval
+func (r *Reconciler) storeJob(ctx context.Context, storage job.Storage, spec *job.Spec) (*job.Job, error) {
+	q := r.ledger.op.Job
 
-	if err := r.jobs.AddToHistory(ctx, &a.spec); err != nil {
+	if err := storage.AddToHistory(ctx, spec); err != nil {
 		return nil, err
 	}
 
@@ -214,52 +219,55 @@ func (r *Reconciler) storeJob(ctx context.Context, q *JobRequest) (*job.Job, err
 	}
 
 	if repeated := q.Decision.Job; repeated != nil {
-		return repeated, r.jobs.Update(ctx, repeated.ID, func(stored *job.Job) {
-			stored.Spec.Extend(&a.spec)
-			stored.Reason = cmp.Or(r.config.Reason, stored.Reason)
+		return repeated, storage.Update(ctx, repeated.ID, func(stored *job.Job) {
+			stored.Spec.Extend(spec)
+			stored.Reason = cmp.Or(r.shared.config.Reason, stored.Reason)
 		})
 	}
 
-	j := job.New(r.jobs.ClusterID, r.op.Name, r.env.Actor, r.session.Now())
-	j.Reason, j.Spec = r.config.Reason, a.spec
+	j := job.New(storage.ClusterID, r.ledger.op.Name, r.env.Actor, r.session.Now())
+	j.Reason, j.Spec = r.shared.config.Reason, *spec
 
-	if err := r.jobs.Create(ctx, j); err != nil {
+	if err := storage.Create(ctx, j); err != nil {
 		return nil, err
 	}
 
-	a.isNewJob = true
-	r.deleteOldJobs(ctx)
+	r.run.newJob = j
+	r.deleteOldJobs(ctx, storage)
 
 	return j, nil
 }
 
-// beginJob marks the job as run by this process.
-func (r *Reconciler) beginJob(ctx context.Context) error {
-	if err := r.audit.begin(ctx, r.op.Name, r.op.AuditTarget, r.Stores(), r.jobID()); err != nil {
+// beginJob marks a job as run by this process.
+func (r *Reconciler) beginJob(ctx context.Context, storage job.Storage, j *job.Job) error {
+	l := r.ledger
+	l.write(func() { l.approval.job, l.approval.storage = j, storage })
+
+	if err := l.beginAudit(ctx, l.op.Name); err != nil {
 		return err
 	}
 
-	r.log.InfoContext(ctx, "job", "id", r.jobID(), "spec", r.approval.spec)
+	r.env.Log.InfoContext(ctx, "job", "id", j.ID, "spec", l.approvedSpec())
 
 	return nil
 }
 
-func (r *Reconciler) logLocalError(err error) {
+func (sh *shared) logLocalError(err error) {
 	if err != nil {
-		r.log.Warn("save the approval on this machine", "error", err) // ebb resume then asks again
+		sh.env.Log.Warn("save the approval on this machine", "error", err) // ebb resume then asks again
 	}
 }
 
 // deleteOldJobs deletes the oldest finished jobs, and the protections of stores that no longer exist. A job stays
 // while one of its stores is leaving, because the job may have overridden its cancellation.
-func (r *Reconciler) deleteOldJobs(ctx context.Context) {
-	jobs := r.op.Job.Jobs
+func (r *Reconciler) deleteOldJobs(ctx context.Context, storage job.Storage) {
+	jobs := r.ledger.op.Job.Jobs
 	finished := lists.Where(jobs.All, func(j *job.Job) bool { return len(jobs.Remaining(j)) == 0 })
 	isLeaving := func(s job.StoreSpec) bool { return !jobs.Stores[s.ID].Gone() && jobs.Stores[s.ID].Leaving() }
 
 	for _, j := range finished[:max(0, len(finished)-keptJobs)] {
 		if !slices.ContainsFunc(j.Spec.Stores, isLeaving) {
-			r.deleteJob(ctx, j)
+			r.deleteJob(ctx, storage, j)
 		}
 	}
 
@@ -269,25 +277,25 @@ func (r *Reconciler) deleteOldJobs(ctx context.Context) {
 		hasData := jobs.Hosts.Of(store.ID).Instance != nil
 
 		if !isListed && !hasData && jobs.Stores[store.ID] == nil && jobs.IsRemoved(store) {
-			_ = r.jobs.DeleteProtection(ctx, p) // the next job tries again
+			_ = storage.DeleteProtection(ctx, p) // the next job tries again
 		}
 	}
 }
 
-func (r *Reconciler) deleteJob(ctx context.Context, j *job.Job) {
-	if err := errors.Join(r.jobs.Delete(ctx, j), LocalApprovals(&r.env).Delete(j)); err != nil {
-		r.log.WarnContext(ctx, "delete job", "id", j.ID, "error", err) // it stays listed
+func (r *Reconciler) deleteJob(ctx context.Context, storage job.Storage, j *job.Job) {
+	if err := errors.Join(storage.Delete(ctx, j), LocalApprovals(r.env).Delete(j)); err != nil {
+		r.env.Log.WarnContext(ctx, "delete job", "id", j.ID, "error", err) // it stays listed
 	}
 }
 
 // compareWithJob reads the job, narrows the approval with it, and drops the stores that it no longer covers.
-func (r *Reconciler) compareWithJob(ctx context.Context) error {
-	id := r.jobID()
+func (l *ledger) compareWithJob(ctx context.Context) error {
+	id, storage := l.storedJob()
 	if id == "" {
 		return nil
 	}
 
-	stored, protections, err := r.jobs.Get(ctx, id)
+	stored, protections, err := storage.Get(ctx, id)
 	if isJobLost(err) {
 		return failure.WithHint(fmt.Errorf("%w; ebb cannot continue without the approved job", err),
 			"unless PD was restored from an older backup, find out who changed the key, and delete it if it is invalid; then run the command again")
@@ -297,13 +305,13 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 		return err
 	}
 
-	narrowed, cancelled := r.narrow(stored, protections)
+	narrowed, cancelled := l.narrow(stored, protections)
 	if narrowed { // otherwise someone could store the earlier job in PD again, and ebb resume would trust it
-		r.logLocalError(LocalApprovals(&r.env).Update(stored, func(local *job.Job) { local.Spec = local.Spec.Narrow(&stored.Spec) }))
+		l.shared.logLocalError(LocalApprovals(l.shared.env).Update(stored, func(local *job.Job) { local.Spec = local.Spec.Narrow(&stored.Spec) }))
 	}
 
 	for _, entry := range cancelled {
-		r.env.Warnf("%s cancelled %s; the job continues without it", entry.Cancellation().Who(), &entry)
+		l.shared.env.Warnf("%s cancelled %s; the job continues without it", entry.Cancellation().Who(), &entry)
 	}
 
 	return nil
@@ -311,108 +319,58 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 
 // narrow applies a stored job to the approval and to the stores. It reports whether the approval has
 // changed, and returns the queued stores that were cancelled.
-func (r *Reconciler) narrow(stored *job.Job, protections job.Protections) (narrowed bool, cancelled []job.StoreSpec) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (l *ledger) narrow(stored *job.Job, protections job.Protections) (narrowed bool, cancelled []job.StoreSpec) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
-	before := r.approval.spec
-	r.approval.spec = before.Narrow(&stored.Spec)
-	protections.Apply(&r.approval.spec) // an override that was added to the job does not apply to this process
+	before := l.approval.spec
+	l.approval.spec = before.Narrow(&stored.Spec)
+	protections.Apply(&l.approval.spec) // an override that was added to the job does not apply to this process
 
-	for i := range r.stores {
-		s := &r.stores[i]
-		if !r.isUnfinished(*s) {
+	for i := range l.stores {
+		s := &l.stores[i]
+		if !l.isUnfinished(*s) {
 			continue
 		}
 
-		switch entry := s.In(&r.approval.spec); {
-		case entry == nil || !entry.Target.HasReached(r.op.Target):
-			r.failLocked(s, fmt.Errorf("job %s was modified and no longer includes the store", stored.ID))
+		switch entry := s.In(&l.approval.spec); {
+		case entry == nil || !entry.Target.HasReached(l.op.Target):
+			l.failLocked(s, fmt.Errorf("job %s was modified and no longer includes the store", stored.ID))
 
 		case !entry.IsCancelled():
-			if blockers := r.op.Job.Command.Blockers(entry, s.knownPhase()); len(blockers) > 0 {
+			if blockers := l.op.Job.Command.Blockers(entry, s.knownPhase()); len(blockers) > 0 {
 				s.Err, s.isDropped = newProtectedError(blockers), true
 			}
 
 		// In the remaining cases, the store was cancelled.
 		case s.Phase == job.Offline: // the monitor follows it until it is either Up or Tombstone
 			s.isCancelled = true
-			r.cancelQueueLocked(entry)
+			l.cancelQueueLocked(entry)
 
-		case s.isUnstarted() && !entry.StopsQueue() && r.op.SkipsCancelled:
+		case s.isUnstarted() && !entry.StopsQueue() && l.op.SkipsCancelled:
 			s.isCancelled, s.isDropped = true, true
 			cancelled = append(cancelled, *entry)
 
 		default:
-			r.haltLocked(s, r.cancelledError(entry))
+			l.haltLocked(s, l.cancelledErrorLocked(entry))
 		}
 	}
 
 	// The loop misses a store of the job that was cancelled before this process started.
-	if stopper := stored.Spec.QueueStopper(); stopper != nil && !r.op.Job.Command.IsRepair {
-		r.cancelQueueLocked(stopper)
+	if stopper := stored.Spec.QueueStopper(); stopper != nil && !l.op.Job.Command.IsRepair {
+		l.cancelQueueLocked(stopper)
 	}
 
-	return !r.approval.spec.Covers(&before), cancelled
-}
-
-// cancelQueueLocked drops the queued stores because stopper was cancelled. If there are any, the operation will fail.
-func (r *Reconciler) cancelQueueLocked(stopper *job.StoreSpec) {
-	hadQueue := r.stopQueueLocked()
-	if hadQueue && r.finalErr == nil {
-		r.finalErr = r.cancelledError(stopper)
-	}
-}
-
-// cancelledError reports the cancellation that stops a job. r.mu must be held.
-func (r *Reconciler) cancelledError(stopper *job.StoreSpec) error {
-	rest := r.stores.Where(func(s Store) bool {
-		entry := s.In(&r.approval.spec)
-		return entry != nil && s.knownPhase() == job.Pending && entry.Protections.Find(job.Protection.IsCancellation) == nil
-	})
-	stopped := r.newStoppedError(stopper, session.NodeNames(rest.Nodes()))
-
-	return stopped.kind.New(stopped.reason, stopped.hint)
-}
-
-// haltLocked implements [Pass.Halt] for one store.
-func (r *Reconciler) haltLocked(s *Store, err error) {
-	r.log.Warn("halted", "store", s.String(), "error", err)
-
-	isCancellation := failure.KindOf(err) == failure.Cancelled
-	s.isCancelled = s.isCancelled || isCancellation
-	s.isDropped = true
-	r.stopQueueLocked()
-
-	// A cancellation must not hide the reason of an earlier halt.
-	if !isCancellation || !r.isHalted() {
-		r.finalErr = err
-	}
-}
-
-// isHalted reports whether the operation as a whole was stopped. The failure of single stores does not count.
-func (r *Reconciler) isHalted() bool {
-	return r.finalErr != nil && !errors.Is(r.finalErr, errStoresFailed)
-}
-
-// stopQueueLocked drops the stores that have not started to leave, and reports whether there were any.
-func (r *Reconciler) stopQueueLocked() (dropped bool) {
-	for i := range r.stores {
-		if s := &r.stores[i]; s.isQueued() && !s.isDropped {
-			s.isDropped, dropped = true, true
-		}
-	}
-
-	return dropped
+	return !l.approval.spec.Covers(&before), cancelled
 }
 
 // checkCovered reads the job, and returns an error unless the approval still covers all the stores.
-func (r *Reconciler) checkCovered(ctx context.Context, stores Stores) error {
-	if err := r.compareWithJob(ctx); err != nil {
+func (l *ledger) checkCovered(ctx context.Context, stores Stores) error {
+	if err := l.compareWithJob(ctx); err != nil {
 		return err
 	}
 
-	all := r.Stores()
+	all := l.allStores()
 
 	for _, s := range stores {
 		if now := all[s.index]; now.isDropped || now.isCancelled {
@@ -424,21 +382,21 @@ func (r *Reconciler) checkCovered(ctx context.Context, stores Stores) error {
 }
 
 // checkStepCovered reads the job, and returns an error unless the approval covers a step.
-func (r *Reconciler) checkStepCovered(ctx context.Context, step *change.Step) error {
+func (l *ledger) checkStepCovered(ctx context.Context, step *change.Step) error {
 	if rules[step.Kind].covers != nil {
-		changed := r.Stores().Where(func(s Store) bool {
+		changed := l.allStores().Where(func(s Store) bool {
 			return slices.ContainsFunc(refsOf(step), func(ref storeRef) bool { return ref.is(s) })
 		})
 
-		if err := r.checkCovered(ctx, changed); err != nil {
+		if err := l.checkCovered(ctx, changed); err != nil {
 			return err
 		}
 	}
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
-	if !r.approval.covers(step, r.stores) {
+	if !l.approval.covers(step, l.stores) {
 		return errNotCovered
 	}
 
@@ -448,26 +406,27 @@ func (r *Reconciler) checkStepCovered(ctx context.Context, step *change.Step) er
 // saveStatus stores the phase and the error of each store, if they have changed. A failure is only
 // logged: progress follows from the cluster, and the next pass retries.
 func (r *Reconciler) saveStatus(ctx context.Context) {
-	id, stores := r.jobID(), r.Stores()
+	id, storage := r.ledger.storedJob()
 	if id == "" {
 		return
 	}
 
+	stores := r.Stores()
 	status := make(map[string]job.StoreStatus)
 
 	for _, s := range stores {
 		status[s.String()] = statusOf(s)
 	}
 
-	isInitial := r.approval.status == nil && !slices.ContainsFunc(stores, hasStatus)
-	if isInitial || maps.Equal(status, r.approval.status) {
+	isInitial := r.run.savedStatus == nil && !slices.ContainsFunc(stores, hasStatus)
+	if isInitial || maps.Equal(status, r.run.savedStatus) {
 		return
 	}
 
 	now := r.session.Now().UTC().Truncate(time.Second)
-	own := r.approvedSpec()
+	own := r.ledger.approvedSpec()
 
-	err := r.jobs.Update(ctx, id, func(stored *job.Job) {
+	err := storage.Update(ctx, id, func(stored *job.Job) {
 		for _, s := range stores {
 			if entry := s.In(&stored.Spec); entry != nil && s.In(&own) != nil {
 				setStatus(stored, entry, statusOf(s), now)
@@ -478,16 +437,16 @@ func (r *Reconciler) saveStatus(ctx context.Context) {
 	for _, s := range stores {
 		hasReturned := s.isCancelled && s.Phase != job.Pending
 		if entry := s.In(&own); hasReturned && entry != nil && !entry.IsCancelled() {
-			err = errors.Join(err, r.jobs.SaveConflict(ctx, entry, now)) // another tool has set it Up
+			err = errors.Join(err, storage.SaveConflict(ctx, entry, now)) // another tool has set it Up
 		}
 	}
 
 	if err != nil {
-		r.log.WarnContext(ctx, "save the status of the job", "error", err)
+		r.env.Log.WarnContext(ctx, "save the status of the job", "error", err)
 		return
 	}
 
-	r.approval.status = status
+	r.run.savedStatus = status
 }
 
 func hasStatus(s Store) bool { return statusOf(s) != job.StoreStatus{} }
@@ -517,13 +476,13 @@ func setStatus(stored *job.Job, entry *job.StoreSpec, status job.StoreStatus, no
 // closeJob stores the last status. It deletes a new job that has failed before its first change, because
 // the command then reports that nothing was changed.
 func (r *Reconciler) closeJob(ctx context.Context, cause error) {
-	a := &r.approval
-
 	hasFailed := cause != nil && failure.KindOf(cause) != failure.InProgress
-	isWorthResuming := r.HasChanged() || r.op.Unattended
+	isWorthResuming := r.HasChanged() || r.ledger.op.Unattended
 
-	if a.isNewJob && hasFailed && !isWorthResuming {
-		r.deleteJob(ctx, a.job)
+	if r.run.newJob != nil && hasFailed && !isWorthResuming {
+		_, storage := r.ledger.storedJob()
+		r.deleteJob(ctx, storage, r.run.newJob)
+
 		return
 	}
 

@@ -134,11 +134,11 @@ func (a *auditEntry) noteUnchanged(err error) error {
 // Close records in the audit log how the command has ended, if it has attempted a change.
 // result is the name of its exit status. A command that had nothing to do still reconciles the store limits.
 func (r *Reconciler) Close(ctx context.Context, result string, cause error) {
-	if cause == nil && !r.limits.hasRun {
-		r.limits.release(ctx, nil)
+	if cause == nil && !r.hasReleasedLimits {
+		r.releaseLimits(ctx, nil)
 	}
 
-	a := r.audit
+	a := r.shared.audit
 
 	a.lock()
 	defer a.unlock()

@@ -14,19 +14,19 @@ import (
 )
 
 func TestStoredJobDoesNotWidenApproval(t *testing.T) {
-	r := &Reconciler{approval: approval{spec: job.Spec{Stores: []job.StoreSpec{{ID: 4, Target: job.Tombstone}}}}}
-	approved := r.approval.spec.Clone()
+	l := &ledger{approval: approval{spec: job.Spec{Stores: []job.StoreSpec{{ID: 4, Target: job.Tombstone}}}}}
+	approved := l.approval.spec.Clone()
 
-	r.narrow(&job.Job{Spec: job.Spec{Stores: []job.StoreSpec{{ID: 4, Target: job.Removed}}, Speed: job.MaxSpeed}}, nil)
+	l.narrow(&job.Job{Spec: job.Spec{Stores: []job.StoreSpec{{ID: 4, Target: job.Removed}}, Speed: job.MaxSpeed}}, nil)
 
-	if !reflect.DeepEqual(r.approval.spec, approved) {
-		t.Errorf("the approval is %+v, want %+v", r.approval.spec, approved)
+	if !reflect.DeepEqual(l.approval.spec, approved) {
+		t.Errorf("the approval is %+v, want %+v", l.approval.spec, approved)
 	}
 }
 
 func TestRejectNewWarnings(t *testing.T) {
 	listed := finding.Finding{Name: "capacity", Result: finding.Warning}
-	p := &Pass{r: &Reconciler{approval: approval{warnings: []finding.Key{listed.Key()}}}}
+	p := &Pass{ledger: &ledger{approval: approval{warnings: []finding.Key{listed.Key()}}}}
 
 	for name, test := range map[string]struct {
 		finding finding.Finding
@@ -44,7 +44,7 @@ func TestRejectNewWarnings(t *testing.T) {
 }
 
 func TestUnconfirmedChangeIsRefusedByItsPlan(t *testing.T) {
-	p := &Pass{r: &Reconciler{log: slog.New(slog.DiscardHandler), approvedAt: time.Now()}}
+	p := &Pass{shared: &shared{env: &session.Env{Log: slog.New(slog.DiscardHandler)}}, ledger: &ledger{approvedAt: time.Now()}}
 	plan := &change.Plan{Findings: []finding.Finding{{Name: "majority", Result: finding.Problem}}}
 
 	if _, ok := errors.AsType[*change.RefusedError](p.Apply(t.Context(), &Change{Plan: plan})); !ok {
@@ -53,7 +53,7 @@ func TestUnconfirmedChangeIsRefusedByItsPlan(t *testing.T) {
 }
 
 func TestPreflightRefusesCancelledStore(t *testing.T) {
-	p := &Pass{r: &Reconciler{stores: Stores{{ID: 4, isCancelled: true}}}, Session: new(session.Session), Stores: Stores{{ID: 4}}}
+	p := &Pass{ledger: &ledger{stores: Stores{{ID: 4, isCancelled: true}}}, Session: new(session.Session), Stores: Stores{{ID: 4}}}
 
 	plan := &change.Plan{Steps: []change.Step{{Kind: change.StepSetOffline, StoreID: 4}}}
 

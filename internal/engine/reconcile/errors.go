@@ -36,55 +36,107 @@ var errStoresFailed = errors.New("not all stores have finished")
 // errTimeout ends an operation in which a store has failed, and no migration continues without this process.
 var errTimeout = errors.New("--timeout expired")
 
-// explainError returns the error of an operation that has ended with err.
-func (r *Reconciler) explainError(ctx context.Context, err error) error {
+// A report is a copy of the state of an operation, from which its outcomes and its error follow without I/O.
+type report struct {
+	op      *Operation
+	advisor advisor
+	// unfinished are the stores that could still have made progress.
+	stores, unfinished Stores
+	spec               job.Spec
+	finalErr           error
+
+	isApproved, isDryRun, hasChanged bool
+}
+
+func (r *Reconciler) newReport() *report {
+	l := r.ledger
+
+	return &report{
+		op:         &l.op,
+		advisor:    l.advisor,
+		stores:     l.allStores(),
+		unfinished: l.unfinished(),
+		spec:       l.approvedSpec(),
+		finalErr:   l.finalError(),
+		isApproved: l.isApproved(),
+		isDryRun:   r.IsDryRun(),
+		hasChanged: r.HasChanged(),
+	}
+}
+
+// records are what PD shows of the stores after an operation.
+type records struct {
+	stores    cluster.Stores
+	storesErr error
+	hosts     state.RemovedHosts
+	hostsErr  error
+}
+
+// readRecords also works after an interrupt.
+func readRecords(ctx context.Context, sess *session.Session) records {
+	ctx, end := CleanupContext(ctx)
+	defer end()
+
+	stores, _, err := sess.PD.Stores(ctx)
+	if err != nil {
+		return records{storesErr: err}
+	}
+
+	hosts, err := state.ReadHosts(ctx, sess.State)
+
+	return records{stores: cluster.IndexStores(stores), hosts: hosts, hostsErr: err}
+}
+
+// explain returns the error of an operation that has ended with err. It calls readRecords only if that error lists
+// the progress of each store.
+func (rep *report) explain(err error, readRecords func() records) error {
 	if err == nil {
 		return nil
 	}
 
 	if errors.Is(err, ErrDryRun) {
-		if failed := r.Stores().Where(Store.hasFailed); len(failed) > 0 && !r.op.Unattended {
+		if failed := rep.stores.Where(Store.hasFailed); len(failed) > 0 && !rep.op.Unattended {
 			return failed[0].Err // the plan has left the store out
 		}
 
 		return err
 	}
 
-	if r.isHalted() && !errors.Is(err, r.finalErr) {
-		err = errors.Join(r.finalErr, r.headlineOf(err))
+	if isHalt(rep.finalErr) && !errors.Is(err, rep.finalErr) {
+		err = errors.Join(rep.finalErr, rep.headlineOf(err))
 	}
 
 	switch kind := failure.KindOf(err); {
-	case r.needsSummary(err):
-		return r.summarize(ctx, err)
+	case rep.needsSummary(err):
+		return rep.summarize(err, readRecords())
 	case kind == failure.InProgress:
-		return &ResumableError{Err: err, Resume: r.op.Resume}
-	case kind == failure.Refused && r.IsApproved() && !r.HasChanged():
-		return r.addRiskHint(err, err)
-	case !r.HasChanged(), r.isHalted(), kind == failure.Unreachable, kind == failure.Interrupted:
+		return &ResumableError{Err: err, Resume: rep.op.Resume}
+	case kind == failure.Refused && rep.isApproved && !rep.hasChanged:
+		return rep.addRiskHint(err, err)
+	case !rep.hasChanged, isHalt(rep.finalErr), kind == failure.Unreachable, kind == failure.Interrupted:
 		return err
 	case len(failure.Hints(err)) == 0:
-		return &ResumableError{Err: failure.Partial.Wrap(err, ""), Resume: r.op.Resume}
+		return &ResumableError{Err: failure.Partial.Wrap(err, ""), Resume: rep.op.Resume}
 	}
 
 	return failure.Partial.Wrap(err, "")
 }
 
 // needsSummary reports whether the error of an operation should list the progress of each store.
-func (r *Reconciler) needsSummary(err error) bool {
+func (rep *report) needsSummary(err error) bool {
 	if isAnyOf(err, errDeadline, errTimeout, errStoresFailed) {
 		return true
 	}
 
-	if !r.HasChanged() && failure.KindOf(err) != failure.InProgress {
+	if !rep.hasChanged && failure.KindOf(err) != failure.InProgress {
 		return false
 	}
 
 	// A partly applied plan has already printed a line for each step.
 	_, isPartial := errors.AsType[*change.PartialError](err)
-	isUneven := len(r.Stores().In(r.op.Target)) > 0 && len(r.unfinished()) > 0 && !isPartial
+	isUneven := len(rep.stores.In(rep.op.Target)) > 0 && len(rep.unfinished) > 0 && !isPartial
 
-	return r.op.Unattended || isUneven
+	return rep.op.Unattended || isUneven
 }
 
 func isAnyOf(err error, targets ...error) bool {
@@ -93,7 +145,7 @@ func isAnyOf(err error, targets ...error) bool {
 
 // headlineOf returns the first line of a summary. That is the number of finished stores, unless err has a reason
 // that the operator has not seen yet.
-func (r *Reconciler) headlineOf(err error) error {
+func (rep *report) headlineOf(err error) error {
 	_, isRefused := errors.AsType[*change.RefusedError](err)
 	_, isPartial := errors.AsType[*change.PartialError](err)
 	wasShownInPlan := isRefused && !isPartial
@@ -103,8 +155,8 @@ func (r *Reconciler) headlineOf(err error) error {
 		return err
 	}
 
-	stores := r.Stores()
-	text := fmt.Sprintf("%d of %s finished", len(stores.In(r.op.Target)), humanize.Plural(len(stores), "store"))
+	stores := rep.stores
+	text := fmt.Sprintf("%d of %s finished", len(stores.In(rep.op.Target)), humanize.Plural(len(stores), "store"))
 
 	if errors.Is(err, context.Canceled) {
 		text = "interrupted; " + text
@@ -114,49 +166,45 @@ func (r *Reconciler) headlineOf(err error) error {
 }
 
 // summarize adds a line for each store to an error.
-func (r *Reconciler) summarize(ctx context.Context, err error) error {
+func (rep *report) summarize(err error, now records) error {
 	kind := failure.KindOf(err)
 
 	switch {
-	case errors.Is(err, errStoresFailed) && !r.isHalted():
-		failed := r.Stores().Where(Store.hasFailed)
-		kind = r.combineKinds(lists.Map(failed, func(s Store) failure.Kind { return failure.KindOf(s.Err) }))
+	case errors.Is(err, errStoresFailed) && !isHalt(rep.finalErr):
+		failed := rep.stores.Where(Store.hasFailed)
+		kind = combineKinds(lists.Map(failed, func(s Store) failure.Kind { return failure.KindOf(s.Err) }), rep.hasChanged)
 	case kind != failure.InProgress && kind != failure.Cancelled:
 		kind = failure.Partial
 	}
 
-	ctx, end := CleanupContext(ctx)
-	defer end()
-
-	records, _, readErr := r.session.PD.Stores(ctx)
 	refused, _ := errors.AsType[*change.RefusedError](err)
-	lines := []error{r.headlineOf(err)}
+	lines := []error{rep.headlineOf(err)}
 
-	for _, s := range r.Stores() {
-		if !r.op.Unattended && !s.isDropped { // the last plan has checked the store again
+	for _, s := range rep.stores {
+		if !rep.op.Unattended && !s.isDropped { // the last plan has checked the store again
 			s.Err = refused.ForStore(s.ID)
 		}
 
-		line := fmt.Errorf("%s %s", s, r.describeStore(ctx, s, cluster.IndexStores(records)[s.ID], readErr))
+		line := fmt.Errorf("%s %s", s, rep.describeStore(s, now))
 		if repeatsHeadline := strings.HasPrefix(lines[0].Error(), line.Error()+":"); repeatsHeadline && s.Err == nil {
 			continue
 		}
 
-		lines = append(lines, r.addRiskHint(failure.WithHint(line, remediationOf(s.Err)), s.Err))
+		lines = append(lines, rep.addRiskHint(failure.WithHint(line, remediationOf(s.Err)), s.Err))
 	}
 
-	if len(r.unfinished()) == 0 && len(failure.Hints(errors.Join(lines...))) > 0 { // repeating the command would fail again
+	if len(rep.unfinished) == 0 && len(failure.Hints(errors.Join(lines...))) > 0 { // repeating the command would fail again
 		return kind.Wrap(errors.Join(lines...), "")
 	}
 
-	if !r.isHalted() {
+	if !isHalt(rep.finalErr) {
 		return &ResumableError{Err: kind.Wrap(errors.Join(lines...), ""), HasSummary: true}
 	}
 
-	if rest := session.NodeNames(r.unfinished().Nodes()); len(rest) > 0 {
+	if rest := session.NodeNames(rep.unfinished.Nodes()); len(rest) > 0 {
 		last := len(lines) - 1
 		cleanUp := advice.New("to clean up: fix the reported problems, then run %v",
-			r.WithOwnFlags(advice.Prune.On(r.session.ClusterArgs).WithNodes(rest...)))
+			rep.advisor.withOwnFlags(advice.Prune.On(rep.advisor.clusterArgs).WithNodes(rest...)))
 		lines[last] = failure.AddHint(lines[last], cleanUp.Line())
 	}
 
@@ -165,9 +213,9 @@ func (r *Reconciler) summarize(ctx context.Context, err error) error {
 
 // addRiskHint adds a hint with --accept-risk to err, if that flag would resolve all of cause. A risk of a scale-in
 // can arise after the plan, so the plan may not have named the flag.
-func (r *Reconciler) addRiskHint(err, cause error) error {
+func (rep *report) addRiskHint(err, cause error) error {
 	refused, ok := errors.AsType[*change.RefusedError](cause)
-	if !ok || r.op.Name != change.OpScaleIn {
+	if !ok || rep.op.Name != change.OpScaleIn {
 		return err
 	}
 
@@ -183,33 +231,32 @@ func (r *Reconciler) addRiskHint(err, cause error) error {
 		return err
 	}
 
-	return failure.AddHint(err, "to continue anyway: "+r.repeatCommand(nil, advice.AcceptRisk(risks...)))
+	return failure.AddHint(err, "to continue anyway: "+rep.advisor.repeatCommand(nil, advice.AcceptRisk(risks...)))
 }
 
-// describeStore returns the progress of a store, and why it stopped. record is PD's record of it, unless PD could
-// not be read.
-func (r *Reconciler) describeStore(ctx context.Context, s Store, record *cluster.Store, readErr error) string {
+// describeStore returns the progress of a store, and why it stopped.
+func (rep *report) describeStore(s Store, now records) string {
 	var text string
 
-	switch {
+	switch record := now.stores[s.ID]; {
 	case s.Phase == job.Removed:
 		return "was removed"
 	case s.Phase == job.Fenced:
 		return "is fenced"
 	case s.Phase == job.Cancelled:
 		return "is Up"
-	case s.Phase == r.op.Target && s.Phase != job.Pending:
+	case s.Phase == rep.op.Target && s.Phase != job.Pending:
 		return "is " + s.Phase.String()
 	case s.isSkipped():
 		return "was cancelled before it started"
-	case r.op.Target == job.Fenced:
+	case rep.op.Target == job.Fenced:
 		text = "is not fenced"
 	case s.ID == 0:
 		text = "was not removed"
-	case readErr != nil:
+	case now.storesErr != nil:
 		text = "has not finished; ebb could not read its state from PD"
 	case record.Gone():
-		text = r.describeTombstone(ctx, s)
+		text = now.describeTombstone(s)
 	case record.State == cluster.Up && s.Phase != job.Pending:
 		text = "is Up again"
 	case record.State == cluster.Up:
@@ -226,15 +273,13 @@ func (r *Reconciler) describeStore(ctx context.Context, s Store, record *cluster
 }
 
 // describeTombstone returns how far the teardown of a Tombstone store has come, in this run or in another one.
-func (r *Reconciler) describeTombstone(ctx context.Context, s Store) string {
-	hosts, err := state.ReadHosts(ctx, r.session.State)
-
-	switch host := hosts.Of(s.ID); {
+func (now records) describeTombstone(s Store) string {
+	switch host := now.hosts.Of(s.ID); {
 	case host.Clean:
 		return "is Tombstone, and its host is clean"
 	case host.StartedOn != "":
 		return "is Tombstone and partly pruned"
-	case err != nil:
+	case now.hostsErr != nil:
 		return "is Tombstone"
 	}
 

@@ -32,16 +32,12 @@ const (
 const maxUnmetTime = 3 * time.Minute
 
 // limitRunner runs the controller of the store limits from the approval of an operation to its end, and reports
-// what becomes of them. It waits for no task and no lock, because a repair can depend on it.
+// what becomes of them. It waits for no task and no lock, because a repair can depend on it. It is safe for concurrent use.
 type limitRunner struct {
-	r          *Reconciler
+	shared     *shared
 	controller *limits.Controller
-	// stop is nil unless the runner is running. hasRun is set once it has ended.
-	stop   func()
-	hasRun bool
-	// progress is the result of Reconciler.progress at the last call of Pass.Limits, or -1.
-	progress int
 
+	// mu guards the fields below.
 	mu sync.Mutex
 	// own are the wishes of this process.
 	own limits.ProcessWishes
@@ -51,28 +47,46 @@ type limitRunner struct {
 	unmetSince map[cluster.StoreID]time.Time
 }
 
-func newLimitRunner(r *Reconciler) *limitRunner {
-	config := r.session.LimitsConfig()
-	config.Warn, config.OnlyLifts = r.warnOnce, r.config.Limits == LiftsLimits
+func newLimitRunner(sh *shared, sess *session.Session) *limitRunner {
+	config := sess.LimitsConfig()
+	config.Warn, config.OnlyLifts = sh.warnOnce, sh.config.Limits == LiftsLimits
 
-	return &limitRunner{r: r, controller: limits.NewController(config)}
+	return &limitRunner{shared: sh, controller: limits.NewController(config)}
 }
 
-// start has no effect if the runner is running.
-func (lr *limitRunner) start(ctx context.Context) {
-	if lr.stop != nil || !lr.mayWrite() {
+// startLimits has no effect if the controller is running.
+func (r *Reconciler) startLimits(ctx context.Context) {
+	lr, l := r.shared.limits, r.ledger
+	if r.run.stopLimits != nil || !lr.mayWrite() {
 		return
 	}
 
-	lr.progress = -1
-	lr.stop = lr.r.env.Every(ctx, limits.Interval, func(ctx context.Context) {
-		lr.report(ctx, lr.controller.Reconcile(ctx))
-		lr.r.audit.keepRunning(ctx) // other processes discard the wishes of a process that is not marked as running
+	r.run.limitsProgress = -1
+	r.run.stopLimits = r.env.Every(ctx, limits.Interval, func(ctx context.Context) {
+		lr.report(ctx, l, lr.controller.Reconcile(ctx))
+		lr.shared.audit.keepRunning(ctx) // other processes discard the wishes of a process that is not marked as running
 	})
 }
 
+// releaseLimits stops the controller, and ends the wishes of this process. cause is why the operation ends.
+func (r *Reconciler) releaseLimits(ctx context.Context, cause error) {
+	if r.run.stopLimits != nil {
+		r.run.stopLimits()
+	}
+
+	r.run.stopLimits, r.hasReleasedLimits = nil, true
+	r.shared.limits.release(ctx, cause)
+}
+
+func (lr *limitRunner) ownWishes() limits.ProcessWishes {
+	lr.mu.Lock()
+	defer lr.mu.Unlock()
+
+	return lr.own
+}
+
 func (lr *limitRunner) mayWrite() bool {
-	return lr.r.config.Limits != LeavesLimits && !lr.r.config.DryRun
+	return lr.shared.config.Limits != LeavesLimits && !lr.shared.config.DryRun
 }
 
 func (lr *limitRunner) state() *limits.State { return cmp.Or(lr.controller.State(), new(limits.State)) }
@@ -81,33 +95,33 @@ func (lr *limitRunner) state() *limits.State { return cmp.Or(lr.controller.State
 func (lr *limitRunner) isIdle() bool { return lr.controller.State() != nil && lr.state().IsEmpty() }
 
 // Limits returns the state of ebb's store limits. The state is at most a few seconds old, and is refreshed whenever
-// a store has changed its phase. It must be called in the foreground.
+// a store has changed its phase. A [Background] task must not call it.
 func (p *Pass) Limits(ctx context.Context) *limits.State {
-	lr := p.r.limits
+	lr, run := p.shared.limits, &p.foreground.run
 
-	if progress := p.r.progress(); lr.stop != nil && progress != lr.progress {
-		lr.progress = progress
-		lr.report(ctx, lr.controller.Reconcile(ctx))
+	if progress := p.ledger.progress(); run.stopLimits != nil && progress != run.limitsProgress {
+		run.limitsProgress = progress
+		lr.report(ctx, p.ledger, lr.controller.Reconcile(ctx))
 	}
 
 	return lr.state()
 }
 
 // RefreshLimits makes the next call of [Pass.Limits] read the cluster again.
-func (p *Pass) RefreshLimits() { p.r.limits.progress = -1 }
+func (p *Pass) RefreshLimits() { p.foreground.run.limitsProgress = -1 }
 
 // Wish changes the store limits that this process wants until the operation ends. It drops a speed that is not
 // approved. After an error, which is reported as a warning, the wish is applied as soon as possible.
 func (p *Pass) Wish(ctx context.Context, edit func(*limits.ProcessWishes)) error {
-	r, lr := p.r, p.r.limits
+	sh, lr := p.shared, p.shared.limits
 
 	// The wishes last as long as the audit log shows this process as running.
-	err := r.audit.begin(ctx, r.op.Name, r.op.AuditTarget, r.Stores(), r.jobID())
+	err := p.ledger.beginAudit(ctx, p.ledger.op.Name)
 	if err == nil {
-		id, mayTune := r.audit.id(), p.Spec().Speed != job.DefaultSpeed
+		id, mayTune := sh.audit.id(), p.Spec().Speed != job.DefaultSpeed
 
 		err = lr.controller.Wish(ctx, func(run *limits.ProcessWishes) {
-			run.ID, run.Actor = id, r.env.Actor
+			run.ID, run.Actor = id, sh.env.Actor
 			edit(run)
 
 			if !mayTune {
@@ -122,22 +136,22 @@ func (p *Pass) Wish(ctx context.Context, edit func(*limits.ProcessWishes)) error
 	}
 
 	if err != nil {
-		lr.report(ctx, err)
+		lr.report(ctx, p.ledger, err)
 	}
 
 	return err
 }
 
 // LimitController returns the controller of the store limits, for the steps of a plan.
-func (r *Reconciler) LimitController() *limits.Controller { return r.limits.controller }
+func (r *Reconciler) LimitController() *limits.Controller { return r.shared.limits.controller }
 
 // LimitController returns the controller of the store limits, for the steps of a plan.
-func (p *Pass) LimitController() *limits.Controller { return p.r.limits.controller }
+func (p *Pass) LimitController() *limits.Controller { return p.shared.limits.controller }
 
 // noteLimits adds the state of the lowered limits to the first plan of a command, whose approval starts the runner.
 func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, c *Confirmation) {
 	plan := c.Plan
-	startsRunner := r.config.Limits == ReconcilesLimits && !r.IsApproved()
+	startsRunner := r.shared.config.Limits == ReconcilesLimits && !r.IsApproved()
 	isAboutLimits := plan.Command == change.OpResume // the notes would repeat the plan
 
 	if !startsRunner || isAboutLimits || sess.Snap == nil || plan.Err() != nil {
@@ -147,8 +161,8 @@ func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, c *C
 	plan.LimitNotes = sess.Limits(ctx, sess.Snap).Without(c.Replaces).Forecast(c.Leaving)
 }
 
-// report describes the latest reconciliation, which has ended with err.
-func (lr *limitRunner) report(ctx context.Context, err error) {
+// report describes the latest reconciliation, which has ended with err, for the stores in l.
+func (lr *limitRunner) report(ctx context.Context, l *ledger, err error) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -157,15 +171,17 @@ func (lr *limitRunner) report(ctx context.Context, err error) {
 
 	if err != nil && !lr.isIdle() {
 		problem = describeLimitError(err)
-		lr.r.warnOnce(problem + "; retrying")
+		lr.shared.warnOnce(problem + "; retrying")
 	}
+
+	stores := l.allStores()
 
 	lr.mu.Lock()
 	defer lr.mu.Unlock()
 
 	statuses := lr.state().Statuses()
-	lr.reportOverrides(statuses, err == nil)
-	lr.reportUnmet(statuses, problem)
+	lr.reportOverridesLocked(statuses, err == nil)
+	lr.reportUnmetLocked(stores, statuses, problem)
 }
 
 func describeLimitError(err error) string {
@@ -173,34 +189,34 @@ func describeLimitError(err error) string {
 	return "could not update the store limits: " + first
 }
 
-// reportOverrides reports why limits are overridden. isCurrent is false if the statuses can be outdated.
-func (lr *limitRunner) reportOverrides(statuses []limits.Status, isCurrent bool) {
+// reportOverridesLocked reports why limits are overridden. isCurrent is false if the statuses can be outdated.
+func (lr *limitRunner) reportOverridesLocked(statuses []limits.Status, isCurrent bool) {
 	i := slices.IndexFunc(statuses, func(s limits.Status) bool { return s.YieldsTo == limits.ForRepair })
 
 	switch {
 	case i >= 0 && !lr.isRepairing:
 		lr.isRepairing = true
-		lr.r.env.Warnf("%s, so ebb is restoring all lowered store limits to allow repairs", statuses[i].Reason)
+		lr.shared.env.Warnf("%s, so ebb is restoring all lowered store limits to allow repairs", statuses[i].Reason)
 	case i < 0 && lr.isRepairing && isCurrent:
 		lr.isRepairing = false
 
 		if len(statuses) > 0 { // otherwise the controller has not checked for repairs
-			lr.r.env.Progressf("no Region needs repair anymore")
+			lr.shared.env.Progressf("no Region needs repair anymore")
 		}
 	}
 
 	for _, s := range statuses {
 		yieldsToOtherStore := s.YieldsTo == limits.ForLowSpace || s.YieldsTo == limits.ForScaleIn
 		if s.Effect == limits.Overridden && yieldsToOtherStore {
-			lr.r.env.ProgressOnce(s.String())
+			lr.shared.env.ProgressOnce(s.String())
 		}
 	}
 }
 
-// reportUnmet reports the stores of the operation whose schedule has been out of force for too long. problem is
+// reportUnmetLocked reports the stores of the operation whose schedule has been out of force for too long. problem is
 // why the limits cannot be renewed, or "".
-func (lr *limitRunner) reportUnmet(statuses []limits.Status, problem string) {
-	now, before := lr.r.env.Now(), lr.unmetSince
+func (lr *limitRunner) reportUnmetLocked(stores Stores, statuses []limits.Status, problem string) {
+	now, before := lr.shared.env.Now(), lr.unmetSince
 	lr.unmetSince = make(map[cluster.StoreID]time.Time)
 
 	for _, status := range statuses {
@@ -209,7 +225,7 @@ func (lr *limitRunner) reportUnmet(statuses []limits.Status, problem string) {
 			continue
 		}
 
-		for _, s := range lr.r.Stores().Where(func(s Store) bool { return slices.Contains(status.Stores, s.ID) }) {
+		for _, s := range stores.Where(func(s Store) bool { return slices.Contains(status.Stores, s.ID) }) {
 			since, ok := before[s.ID]
 
 			switch {
@@ -218,7 +234,7 @@ func (lr *limitRunner) reportUnmet(statuses []limits.Status, problem string) {
 			case !since.IsZero() && now.Sub(since) >= maxUnmetTime:
 				since = time.Time{}
 				text := fmt.Sprintf("the %s of %s is not in force: %s", status.Cause.Noun(), s, cmp.Or(problem, status.Reason))
-				lr.r.config.Frontend.Report(NeedsAttention{Text: text})
+				lr.shared.config.Frontend.Report(NeedsAttention{Text: text})
 			}
 
 			lr.unmetSince[s.ID] = since
@@ -229,12 +245,6 @@ func (lr *limitRunner) reportUnmet(statuses []limits.Status, problem string) {
 // release ends the wishes of this process, and reconciles the limits for the last time. cause is why the
 // operation ends.
 func (lr *limitRunner) release(ctx context.Context, cause error) {
-	if lr.stop != nil {
-		lr.stop()
-	}
-
-	lr.stop, lr.hasRun = nil, true
-
 	if !lr.mayWrite() {
 		return
 	}
@@ -250,7 +260,7 @@ func (lr *limitRunner) release(ctx context.Context, cause error) {
 	if hasKnownLimits {
 		ctx = context.WithoutCancel(ctx)
 
-		notice := time.AfterFunc(cleanupNoticeDelay, func() { lr.r.env.Notef("restoring the store limits; to abort that, press Ctrl-C again") })
+		notice := time.AfterFunc(cleanupNoticeDelay, func() { lr.shared.env.Notef("restoring the store limits; to abort that, press Ctrl-C again") })
 		defer notice.Stop()
 	}
 
@@ -260,17 +270,20 @@ func (lr *limitRunner) release(ctx context.Context, cause error) {
 	speed := lr.state().Speed()
 
 	if err := lr.controller.Release(ctx); err != nil && !lr.isIdle() {
-		lr.r.warnOnce(describeLimitError(err))
-	} else if speed.IsAboveDefault() && speed.ID == lr.own.ID {
-		lr.r.config.Frontend.Report(SpeedChanged{Times: 1, Why: "this command is exiting"})
+		lr.shared.warnOnce(describeLimitError(err))
+	} else if speed.IsAboveDefault() && speed.ID == lr.ownWishes().ID {
+		lr.shared.config.Frontend.Report(SpeedChanged{Times: 1, Why: "this command is exiting"})
 	}
 
-	lr.reportOverrides(lr.state().Statuses(), false)
-	lr.reportUnfollowed()
+	lr.mu.Lock()
+	defer lr.mu.Unlock()
+
+	lr.reportOverridesLocked(lr.state().Statuses(), false)
+	lr.reportUnfollowedLocked()
 }
 
-// reportUnfollowed reports the pauses and windows of stores that no process follows once this one exits.
-func (lr *limitRunner) reportUnfollowed() {
+// reportUnfollowedLocked reports the pauses and windows of stores that no process follows once this one exits.
+func (lr *limitRunner) reportUnfollowedLocked() {
 	s := lr.state()
 
 	for _, id := range lists.Without(lr.own.Stores, s.IsFollowed) {
@@ -278,9 +291,9 @@ func (lr *limitRunner) reportUnfollowed() {
 
 		switch {
 		case status.Cause == limits.Paused && status.Effect == limits.InForce:
-			lr.r.env.Remarkf("the pause continues without ebb, and can delay repairs until %s", s.DescribeExpiry(id))
+			lr.shared.env.Remarkf("the pause continues without ebb, and can delay repairs until %s", s.DescribeExpiry(id))
 		case status.YieldsTo == limits.NoProcess && status.Effect == limits.Overridden:
-			lr.r.env.Remarkf("no window or rate limit applies without ebb, so PD now migrates at the configured speed")
+			lr.shared.env.Remarkf("no window or rate limit applies without ebb, so PD now migrates at the configured speed")
 		}
 	}
 }
@@ -288,8 +301,8 @@ func (lr *limitRunner) reportUnfollowed() {
 // IsPaused reports whether a limit keeps the Regions of a store from leaving, and stays in force after this process: a
 // pause, or a closed window that another process applies.
 func (r *Reconciler) IsPaused(s Store) bool {
-	status, _ := r.limits.state().StatusOf(s.ID)
-	isWindowOfOthers := status.Cause == limits.WindowClosed && !slices.Contains(r.limits.own.Stores, s.ID)
+	status, _ := r.shared.limits.state().StatusOf(s.ID)
+	isWindowOfOthers := status.Cause == limits.WindowClosed && !slices.Contains(r.shared.limits.ownWishes().Stores, s.ID)
 
 	return status.Effect == limits.InForce && (status.Cause == limits.Paused || isWindowOfOthers)
 }

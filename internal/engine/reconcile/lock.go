@@ -82,14 +82,14 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 		return context.Cause(l.held)
 	}
 
-	r, sess := l.pass.r, l.pass.Session
+	sh, sess := l.pass.shared, l.pass.Session
 
-	if err := r.lockTurn.Acquire(ctx, 1); err != nil {
+	if err := sh.lockTurn.Acquire(ctx, 1); err != nil {
 		return err
 	}
 
-	started := r.env.Now()
-	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, sess.Now())
+	started := sh.env.Now()
+	holder := state.NewHolder(l.operation, sh.env.Actor, sh.env.PID, sess.Now())
 
 	// A cancellation does not wait for an unreadable lock: that lock may never expire, and the store would become
 	// Tombstone meanwhile. The holder of such a lock has the PID 0.
@@ -100,17 +100,17 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 			return &state.LockedError{Key: l.key}
 		}
 
-		return r.env.Sleep(ctx, d)
+		return sh.env.Sleep(ctx, d)
 	}
 
-	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, sleep, func(other *state.Holder) {
+	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, sh.env.Now, sleep, func(other *state.Holder) {
 		isUnreadable = other.PID == 0
-		r.env.ProgressOnce("waiting for " + other.Describe())
+		sh.env.ProgressOnce("waiting for " + other.Describe())
 	})
-	r.log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", r.env.Now().Sub(started))
+	sh.env.Log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", sh.env.Now().Sub(started))
 
 	if locked, ok := errors.AsType[*state.LockedError](err); ok && locked.Holder.PID == 0 && l.isUrgent() {
-		r.env.Warnf("%v; %s cannot wait, so it continues without the lock", err, l.operation)
+		sh.env.Warnf("%v; %s cannot wait, so it continues without the lock", err, l.operation)
 
 		l.isSkipped = true
 		held = context.WithoutCancel(ctx)
@@ -119,14 +119,14 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	}
 
 	if l.isUndo && isStorageFailure(ctx, err) {
-		r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
+		sh.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
 		l.held, l.unlock = context.WithoutCancel(ctx), func() {}
 
 		return nil
 	}
 
 	if err != nil {
-		r.lockTurn.Release(1)
+		sh.lockTurn.Release(1)
 		return err
 	}
 
@@ -156,7 +156,7 @@ func (l *clusterLock) acquireMaintenance(ctx context.Context) error {
 	}
 
 	if _, isBusy := errors.AsType[*pdclient.MaintenanceBusyError](err); isBusy && l.isUndo {
-		l.pass.r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
+		l.pass.shared.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
 		return nil
 	}
 
@@ -170,8 +170,8 @@ func (l *clusterLock) acquireMaintenance(ctx context.Context) error {
 // startMaintenance starts a maintenance task in PD. It first ends the task of a command that was killed: the
 // caller holds ebb's lock, so no command in the audit log can still need PD's.
 func (l *clusterLock) startMaintenance(ctx context.Context) error {
-	r, sess := l.pass.r, l.pass.Session
-	task := cluster.MaintenanceTask{Type: maintenanceType, ID: r.audit.id(), Description: l.operation + " by " + r.env.Actor}
+	sh, sess := l.pass.shared, l.pass.Session
+	task := cluster.MaintenanceTask{Type: maintenanceType, ID: sh.audit.id(), Description: l.operation + " by " + sh.env.Actor}
 
 	err := sess.PD.StartMaintenance(ctx, task)
 
@@ -206,17 +206,17 @@ func (l *clusterLock) release(ctx context.Context) {
 }
 
 func (l *clusterLock) releaseLocked(ctx context.Context) {
-	r := l.pass.r
+	sh := l.pass.shared
 
 	if l.hasMaintenance {
 		ctx, end := CleanupContext(ctx)
 		defer end()
 
-		if err := l.pass.Session.PD.EndMaintenance(ctx, maintenanceType, r.audit.id()); err != nil {
-			l.pass.r.env.Warnf("release PD's maintenance lock: %v", err)
+		if err := l.pass.Session.PD.EndMaintenance(ctx, maintenanceType, sh.audit.id()); err != nil {
+			sh.env.Warnf("release PD's maintenance lock: %v", err)
 
 			for _, hint := range failure.Hints(err) {
-				l.pass.r.env.Hintf("%s", hint)
+				sh.env.Hintf("%s", hint)
 			}
 		}
 	}
@@ -225,5 +225,5 @@ func (l *clusterLock) releaseLocked(ctx context.Context) {
 	l.held = nil
 	l.isSkipped = false
 	l.hasMaintenance = false
-	r.lockTurn.Release(1)
+	sh.lockTurn.Release(1)
 }

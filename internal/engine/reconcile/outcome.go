@@ -89,11 +89,11 @@ func (r *Reconciler) Execute(ctx context.Context, command func(context.Context, 
 	}
 
 	err = errors.New(strings.Join(lines, "\n"))
-	for _, hint := range r.adviseOn(refusals...) {
+	for _, hint := range r.advisor.adviseOn(refusals...) {
 		err = failure.AddHint(err, hint)
 	}
 
-	return r.combineKinds(kinds).Wrap(err, "")
+	return combineKinds(kinds, r.HasChanged()).Wrap(err, "")
 }
 
 // describeShortfall returns the line of an error for a store that has not reached the target phase.
@@ -109,13 +109,13 @@ func (o *Outcome) describeShortfall() string {
 }
 
 // combineKinds returns the kind of error for a command whose stores have failed with kinds.
-func (r *Reconciler) combineKinds(kinds []failure.Kind) failure.Kind {
+func combineKinds(kinds []failure.Kind, hasChanged bool) failure.Kind {
 	mayHaveChanged := func(k failure.Kind) bool { return k != failure.Refused && k != failure.Inconclusive }
 
 	switch {
 	case slices.Contains(kinds, failure.Cancelled):
 		return failure.Cancelled
-	case r.HasChanged(), len(kinds) == 0, slices.ContainsFunc(kinds, mayHaveChanged):
+	case hasChanged, len(kinds) == 0, slices.ContainsFunc(kinds, mayHaveChanged):
 		return failure.Partial
 	case slices.Contains(kinds, failure.Refused):
 		return failure.Refused
@@ -143,7 +143,7 @@ func (r *Reconciler) Outcomes() []Outcome { return r.outcomes }
 
 // noteRemoved records that a named store was removed before this command, and shows a note.
 func (r *Reconciler) noteRemoved(store job.StoreSpec, note string) {
-	if _, shown := r.warned.LoadOrStore(store.Key()+" removed", true); !shown {
+	if _, shown := r.shared.warned.LoadOrStore(store.Key()+" removed", true); !shown {
 		r.env.Notef("%s", note)
 	}
 
@@ -163,30 +163,30 @@ func (r *Reconciler) NoteRebuild(id cluster.StoreID, result *Rebuild) {
 func (r *Reconciler) NoteUnreached(store job.StoreSpec, reason error) { r.setOutcome(store, reason) }
 
 // recordOutcomes records the results of an operation that has ended with err.
-func (r *Reconciler) recordOutcomes(err error) {
-	for _, s := range r.Stores() {
-		r.setOutcome(s.Spec(job.Pending), r.findShortfall(s, err))
+func (r *Reconciler) recordOutcomes(rep *report, err error) {
+	for _, s := range rep.stores {
+		r.setOutcome(s.Spec(job.Pending), rep.findShortfall(s, err))
 	}
 }
 
 // findShortfall returns why a store has not reached the target phase, or nil if it has.
-func (r *Reconciler) findShortfall(s Store, err error) error {
-	entry := s.In(&r.approval.spec)
+func (rep *report) findShortfall(s Store, err error) error {
+	entry := s.In(&rep.spec)
 
 	switch {
 	case len(s.unlisted) > 0:
 		return newProtectedError(s.unlisted)
-	case r.op.Target == job.Pending: // the operation has no phases
+	case rep.op.Target == job.Pending: // the operation has no phases
 		return err
-	case s.Phase.HasReached(r.op.Target):
+	case s.Phase.HasReached(rep.op.Target):
 		return nil
-	case r.IsDryRun() && r.op.Job != nil && len(r.op.Job.DecisionFor(s).Blockers) > 0:
-		return r.refusalOf(r.op.Job.DecisionFor(s))
+	case rep.isDryRun && rep.op.Job != nil && len(rep.op.Job.DecisionFor(s).Blockers) > 0:
+		return rep.advisor.refusalOf(rep.op.Job.DecisionFor(s))
 	case s.isDropped && entry != nil && entry.IsCancelled():
 		return newProtectedError(lists.Where(entry.Protections, job.Protection.IsCancellation))
-	case s.isDropped && s.Err == nil && failure.KindOf(r.finalErr) == failure.Cancelled:
-		return &refusalError{kind: failure.Cancelled, reason: reasonOf(r.finalErr)}
-	case s.Err == nil && errors.Is(err, failure.ErrDeclined) && r.HasChanged():
+	case s.isDropped && s.Err == nil && failure.KindOf(rep.finalErr) == failure.Cancelled:
+		return &refusalError{kind: failure.Cancelled, reason: reasonOf(rep.finalErr)}
+	case s.Err == nil && errors.Is(err, failure.ErrDeclined) && rep.hasChanged:
 		return errors.New("its plan was declined")
 	case s.Err != nil:
 		return s.Err

@@ -73,24 +73,24 @@ func (p *Pass) Cancel(ctx context.Context, jobs *Jobs, s Store) error {
 		kind = job.KindCancelled
 	}
 
-	return p.r.protect(ctx, p.Session, kind, jobs.identify(s, job.Pending))
+	return p.shared.protect(ctx, p.Session, kind, jobs.identify(s, job.Pending))
 }
 
 // ProtectRebuild keeps all other jobs away from the node of a store, because a new store will have it.
 func (p *Pass) ProtectRebuild(ctx context.Context, s job.StoreSpec) error {
-	return p.r.protect(ctx, p.Session, job.KindRebuild, s)
+	return p.shared.protect(ctx, p.Session, job.KindRebuild, s)
 }
 
 // protectFiles stores the choice of --cleanup=never or --keep-data for the stores of a command, so that it binds all jobs.
-func (r *Reconciler) protectFiles(ctx context.Context, sess *session.Session, stores []job.StoreSpec) error {
+func (sh *shared) protectFiles(ctx context.Context, sess *session.Session, stores []job.StoreSpec) error {
 	for _, s := range stores {
 		var err error
 
 		switch {
 		case s.LeaveFiles:
-			err = r.protect(ctx, sess, job.KindLeaveFiles, s)
+			err = sh.protect(ctx, sess, job.KindLeaveFiles, s)
 		case s.KeepData:
-			err = r.protect(ctx, sess, job.KindKeepData, s)
+			err = sh.protect(ctx, sess, job.KindKeepData, s)
 		}
 
 		if err != nil {
@@ -101,9 +101,9 @@ func (r *Reconciler) protectFiles(ctx context.Context, sess *session.Session, st
 	return nil
 }
 
-func (r *Reconciler) protect(ctx context.Context, sess *session.Session, kind job.ProtectionKind, s job.StoreSpec) error {
+func (sh *shared) protect(ctx context.Context, sess *session.Session, kind job.ProtectionKind, s job.StoreSpec) error {
 	return storageOf(sess).Protect(ctx, job.Protection{
-		Kind: kind, Store: s.Ref(), Actor: r.env.Actor, Time: sess.Now().UTC(), Reason: r.config.Reason,
+		Kind: kind, Store: s.Ref(), Actor: sh.env.Actor, Time: sess.Now().UTC(), Reason: sh.config.Reason,
 	})
 }
 

@@ -1,13 +1,10 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"log/slog"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -58,66 +55,64 @@ type Backup interface {
 	Dir(env *session.Env) string
 }
 
-// Reconciler runs the operations of one command. Its methods must be called from one goroutine.
+// Reconciler runs the operations of one command. It belongs to the goroutine of that command, the foreground, and
+// so needs no lock. Other goroutines get only shared and ledger.
 type Reconciler struct {
-	config Config
-	env    session.Env
-	log    *slog.Logger
+	shared *shared
+	// env is that of shared.
+	env *session.Env
 	// session is the latest one of the foreground. Background tasks have their own.
 	session *session.Session
-	// clusterArgs name the cluster in advice.
-	clusterArgs string
-	jobs        job.Storage
-	audit       *auditEntry
-	limits      *limitRunner
-	// lockTurn is held while a task of this process holds the lock of the cluster or waits for it.
-	lockTurn *semaphore.Weighted
-
-	// request is nil until the command has decided what it may do, and for a command without a job.
-	request *JobRequest
+	advisor advisor
 	// outcomes has an entry for each store of the command.
 	outcomes []Outcome
 	// approvalHint has the command that approves the plan of a dry run. It is printed if the dry run succeeds.
 	approvalHint string
+	restore      restoreWatch
+	// hasReleasedLimits is set once the store limits were reconciled for the end of an operation.
+	hasReleasedLimits bool
 
-	op Operation
+	// ledger and run have the state of the latest operation.
+	ledger *ledger
+	run    runState
+}
+
+// runState is the state of one operation that only the foreground uses.
+type runState struct {
 	// detached is the number of background tasks that are running. results receives the result of each.
 	detached int
 	results  chan finishedTask
-	// approvedAt is zero until the operation is approved.
-	approvedAt time.Time
 	// contactErr is why PD is unreachable, since lostAt; nil while it responds.
 	contactErr error
 	lostAt     time.Time
-	// awaitsResume is set between ebb pd restore and ebb pd resume. resumedAt is the time when it was last cleared.
-	awaitsResume bool
-	resumedAt    time.Time
-	// remindedAt is the time when the operation last said that it waits for ebb pd resume.
-	remindedAt time.Time
-	// restoreMark identifies the last restore of PD before the operation.
-	restoreMark string
-	// startedBeforeResume is set if the plan was made while PD awaited ebb pd resume.
-	startedBeforeResume bool
 	// hasDelayedStores is set if a task of the last pass has delayed stores on purpose, as for a pause. No deadline applies then.
 	hasDelayedStores bool
-	// isStalled is set if all leaving stores were stalled in the last [Progress].
-	isStalled atomic.Bool
 	// waitingReportedAt is the time of the last note about stores that wait for a retry.
 	waitingReportedAt time.Time
+	// startedBeforeResume is set if the plan was made while PD awaited ebb pd resume.
+	startedBeforeResume bool
+	// newJob is the job that this process has created, or nil.
+	newJob *job.Job
+	// savedStatus is the status that this process last stored in the job, by the name of the store.
+	savedStatus map[string]job.StoreStatus
+	// stopLimits is nil unless the controller of the store limits is running.
+	stopLimits func()
+	// limitsProgress is the progress of the stores at the last call of [Pass.Limits], or -1.
+	limitsProgress int
+}
+
+// shared has what all goroutines of a command use. Its fields do not change, and each is safe for concurrent use.
+type shared struct {
+	config Config
+	env    *session.Env
+	audit  *auditEntry
+	limits *limitRunner
+	// lockTurn is held while a task of this process holds the lock of the cluster or waits for it.
+	lockTurn *semaphore.Weighted
 	// warned has the warnings that were shown, as keys.
 	warned sync.Map
 	// tiupDeadlines maps each tiup.Command to the time at which the wait for it ends.
 	tiupDeadlines sync.Map
-
-	// mu guards the fields below, which background tasks use as well.
-	mu     sync.Mutex
-	stores Stores
-	// approval is the spec that this process may act on.
-	approval approval
-	// draining is set while PD migrates Regions, so that the operation continues without this process.
-	draining bool
-	// finalErr is the error with which the operation will end once its remaining stores have finished, or nil.
-	finalErr error
 }
 
 // New opens a session and returns a reconciler for its cluster. Call [Reconciler.Close] at the end.
@@ -131,16 +126,21 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 		return nil, err
 	}
 
-	r := &Reconciler{
-		config:      config,
-		env:         sess.Env,
-		log:         sess.Env.Log,
-		session:     sess,
-		clusterArgs: sess.ClusterArgs,
-		audit:       &auditEntry{mu: semaphore.NewWeighted(1), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
-		lockTurn:    semaphore.NewWeighted(1),
+	sh := &shared{
+		config:   config,
+		env:      new(sess.Env),
+		audit:    &auditEntry{mu: semaphore.NewWeighted(1), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
+		lockTurn: semaphore.NewWeighted(1),
 	}
-	r.limits = newLimitRunner(r)
+	sh.limits = newLimitRunner(sh, sess)
+
+	r := &Reconciler{shared: sh, env: sh.env, session: sess, advisor: advisor{
+		clusterArgs: sess.ClusterArgs,
+		sshFlags:    config.SSHFlags,
+		sameCommand: config.SameCommand,
+		needsYes:    !config.Interactive && !config.DryRun,
+	}}
+	r.start(Operation{}, nil)
 
 	return r, nil
 }
@@ -149,11 +149,11 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 func (r *Reconciler) Session() *session.Session { return r.session }
 
 // Env returns the environment of all sessions, which receives the messages for the user. It is safe for concurrent use.
-func (r *Reconciler) Env() *session.Env { return &r.env }
+func (r *Reconciler) Env() *session.Env { return r.env }
 
 // Reopen replaces the session with a new one.
 func (r *Reconciler) Reopen(ctx context.Context) error {
-	sess, err := r.config.Open(ctx, r.session)
+	sess, err := r.shared.config.Open(ctx, r.session)
 	if err != nil {
 		return err
 	}
@@ -165,24 +165,19 @@ func (r *Reconciler) Reopen(ctx context.Context) error {
 }
 
 // IsDryRun reports whether plans are only shown.
-func (r *Reconciler) IsDryRun() bool { return r.config.DryRun }
+func (r *Reconciler) IsDryRun() bool { return r.shared.config.DryRun }
 
 // HasChanged reports whether a step of this command has changed something.
-func (r *Reconciler) HasChanged() bool { return r.audit.hasChanged() }
+func (r *Reconciler) HasChanged() bool { return r.shared.audit.hasChanged() }
 
 // IsApproved reports whether a plan of the latest operation was approved.
-func (r *Reconciler) IsApproved() bool { return !r.approvedAt.IsZero() }
+func (r *Reconciler) IsApproved() bool { return r.ledger.isApproved() }
 
 // Note sets the note of the command in the audit log. It has no effect before the first change.
-func (r *Reconciler) Note(text string) { r.audit.setNote(text) }
+func (r *Reconciler) Note(text string) { r.shared.audit.setNote(text) }
 
 // Stores returns the stores of the latest operation.
-func (r *Reconciler) Stores() Stores {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	return slices.Clone(r.stores)
-}
+func (r *Reconciler) Stores() Stores { return r.ledger.allStores() }
 
 // Run takes the stores of nodes, which must be from the latest session, to the target of an operation.
 // It returns nil only if each store has reached the target, or is protected; see
@@ -193,10 +188,12 @@ func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Nod
 	err := r.runToTarget(ctx)
 
 	r.cleanUp(ctx, err)
-	r.recordOutcomes(err)
-	r.config.Frontend.Report(Finished{Err: err, Removed: r.Stores().Where(isClean).IDs()})
 
-	return r.explainError(ctx, err)
+	rep := r.newReport()
+	r.recordOutcomes(rep, err)
+	r.shared.config.Frontend.Report(Finished{Err: err, Removed: rep.stores.Where(isClean).IDs()})
+
+	return rep.explain(err, func() records { return readRecords(ctx, r.session) })
 }
 
 func (r *Reconciler) runToTarget(ctx context.Context) error {
@@ -206,13 +203,13 @@ func (r *Reconciler) runToTarget(ctx context.Context) error {
 		}
 	}
 
-	if q := r.op.Job; q != nil && q.Resumed != nil { // a store can have returned during that wait
+	if q := r.ledger.op.Job; q != nil && q.Resumed != nil { // a store can have returned during that wait
 		if err := r.CheckStillApproved(q.Jobs, q.Resumed, q.Resumed.Spec.Stores...); err != nil {
 			return err
 		}
 	}
 
-	r.startedBeforeResume = r.op.Job != nil && r.session.IsAwaitingResume(ctx, r.session.Snap)
+	r.run.startedBeforeResume = r.ledger.op.Job != nil && r.session.IsAwaitingResume(ctx, r.session.Snap)
 
 	if err := r.propose(ctx); err != nil {
 		return err
@@ -222,24 +219,22 @@ func (r *Reconciler) runToTarget(ctx context.Context) error {
 }
 
 // isRepeated reports whether the operation continues the work of earlier jobs.
-func (r *Reconciler) isRepeated() bool { return r.op.Job != nil && r.op.Job.Decision.IsRepeated }
+func (r *Reconciler) isRepeated() bool {
+	return r.ledger.op.Job != nil && r.ledger.op.Job.Decision.IsRepeated
+}
 
 func isClean(s Store) bool { return s.Phase == job.Removed && s.leftover == "" }
 
 func (r *Reconciler) start(op Operation, nodes []topology.Node) {
-	r.op = op
-	r.stores = newStores(nodes)
-	r.approval, r.approvedAt = approval{}, time.Time{}
-	r.draining = false
-	r.finalErr, r.contactErr = nil, nil
-	r.results = make(chan finishedTask)
+	r.ledger = &ledger{op: op, shared: r.shared, advisor: r.advisor, stores: newStores(nodes)}
+	r.run = runState{results: make(chan finishedTask)}
 }
 
 func (r *Reconciler) propose(ctx context.Context) error {
-	p := r.newPass(r.session, r.Stores())
+	p := r.newPass(r.Stores())
 	defer p.close()
 
-	if r.op.Propose == nil {
+	if r.ledger.op.Propose == nil {
 		r.markApproved(ctx)
 		p.Advance(job.Offline, p.Stores)
 
@@ -252,7 +247,7 @@ func (r *Reconciler) propose(ctx context.Context) error {
 	case err == nil:
 		r.markApproved(ctx)
 	case errors.Is(err, ErrPaused): // a task starts the stores later
-	case errors.Is(err, errStoreCancelled) && len(r.op.Tasks) > 0: // the tasks continue with the other stores
+	case errors.Is(err, errStoreCancelled) && len(r.ledger.op.Tasks) > 0: // the tasks continue with the other stores
 	case ctx.Err() == nil && r.mayRetry(p.Stores) && !isFatal(err):
 		p.Requeue(err, p.Stores)
 	default:
@@ -263,22 +258,21 @@ func (r *Reconciler) propose(ctx context.Context) error {
 }
 
 func (r *Reconciler) markApproved(ctx context.Context) {
-	if !r.IsApproved() {
-		r.approvedAt = r.env.Now()
-	}
+	l, now := r.ledger, r.env.Now()
+	l.write(func() { l.approvedAt = cmp.Or(l.approvedAt, now) })
 
-	r.limits.start(ctx)
+	r.startLimits(ctx)
 }
 
 // proposeAndApply obtains the approval of the operation's plan, and applies the change that it begins with.
 func (r *Reconciler) proposeAndApply(ctx context.Context, p *Pass) error {
-	c, err := r.op.Propose(ctx, p)
+	c, err := r.ledger.op.Propose(ctx, p)
 	if err != nil || c == nil {
 		return err
 	}
 
 	if c.leadsToIrreversibleStep() {
-		c.Plan.MetadataBackupDir = r.config.Backup.Dir(&r.env)
+		c.Plan.MetadataBackupDir = r.shared.config.Backup.Dir(r.env)
 	}
 
 	if err := r.confirm(ctx, p.Session, c); err != nil || c.Change == nil {
@@ -295,71 +289,52 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 	defer func() {
 		stop()
 
-		for r.detached > 0 {
-			_ = r.finishDetached(background, <-r.results) // the operation has ended for another reason
+		for r.run.detached > 0 {
+			_ = r.finishDetached(background, <-r.run.results) // the operation has ended for another reason
 		}
 	}()
 
-	if len(r.unfinished()) > 0 {
-		r.restoreMark, _ = r.session.ReadRestoreMark(ctx) // it only selects the message of a halt
+	if len(r.ledger.unfinished()) > 0 {
+		r.restore.mark, _ = r.session.ReadRestoreMark(ctx) // it only selects the message of a halt
 	}
 
-	for len(r.unfinished()) > 0 || r.detached > 0 {
+	for len(r.ledger.unfinished()) > 0 || r.run.detached > 0 {
 		r.saveStatus(ctx)
-		before := r.progress()
+		before := r.ledger.progress()
 
 		delay, err := r.runPass(background)
 		if err != nil {
 			return err
 		}
 
-		if r.progress() == before {
+		if r.ledger.progress() == before {
 			if err := r.awaitNextPass(background, delay); err != nil {
 				return err
 			}
 		}
 	}
 
-	if r.op.Finish != nil {
-		p := r.newPass(r.session, r.Stores())
+	if r.ledger.op.Finish != nil {
+		p := r.newPass(r.Stores())
 		defer p.close()
 
-		r.op.Finish(ctx, p)
+		r.ledger.op.Finish(ctx, p)
 	}
 
-	return r.checkAllFinished()
-}
-
-// checkAllFinished returns nil only if each store has reached the target, or is protected.
-func (r *Reconciler) checkAllFinished() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	fallsShort := func(s Store) bool { return !s.Phase.HasReached(r.op.Target) && !s.isSkipped() && !isRefusal(s.Err) }
-
-	if r.finalErr == nil && slices.ContainsFunc(r.stores, fallsShort) {
-		r.finalErr = errStoresFailed
-
-		// A cancellation stops the queue even if it came too late to keep its own store from becoming Tombstone.
-		if stopper := r.approval.spec.QueueStopper(); stopper != nil {
-			r.finalErr = r.cancelledError(stopper)
-		}
-	}
-
-	return r.finalErr
+	return r.ledger.checkAllFinished()
 }
 
 // runPass runs each task that is due. It returns the shortest delay that a task has requested, or 0.
 func (r *Reconciler) runPass(ctx context.Context) (delay time.Duration, err error) {
-	contactErr := r.compareWithJob(ctx)
+	contactErr := r.ledger.compareWithJob(ctx)
 	if contactErr == nil {
 		contactErr = r.checkRestore(ctx)
 	}
 
-	r.hasDelayedStores = false
+	r.run.hasDelayedStores = false
 
-	for _, task := range r.op.Tasks {
-		if r.awaitsResume {
+	for _, task := range r.ledger.op.Tasks {
+		if r.restore.awaitsResume {
 			delay = shorterDelay(delay, restorePollInterval)
 			continue
 		}
@@ -378,9 +353,9 @@ func (r *Reconciler) runPass(ctx context.Context) (delay time.Duration, err erro
 		}
 
 		if task.Mode == Monitor {
-			r.setDraining(result.kind == resultWait || result.kind == resultNoContact)
+			r.ledger.write(func() { r.ledger.draining = result.kind == resultWait || result.kind == resultNoContact })
 		} else if result.kind == resultWait {
-			r.hasDelayedStores = true
+			r.run.hasDelayedStores = true
 		}
 
 		if result.kind != resultNoContact {
@@ -415,13 +390,13 @@ func shorterDelay(current, requested time.Duration) time.Duration {
 // dueStores returns the stores to run a task for now.
 func (r *Reconciler) dueStores(task Task) Stores {
 	if task.Mode == Monitor || task.Mode == Optional {
-		return task.Due(r.unfinished())
+		return task.Due(r.ledger.unfinished())
 	}
 
 	now := r.env.Now()
 
 	// A queued store that was refused gives up its turn until its retry.
-	stores := r.unfinished().Except(func(s Store) bool {
+	stores := r.ledger.unfinished().Except(func(s Store) bool {
 		return s.isQueued() && failure.KindOf(s.Err) == failure.Refused && now.Before(s.retryAt)
 	})
 
@@ -442,32 +417,36 @@ func (r *Reconciler) runTask(ctx context.Context, task Task, stores Stores) Resu
 		return r.runInForeground(ctx, task, stores)
 	}
 
-	previous := r.session
-	if r.config.DetachAfter == 0 {
-		return r.runInOwnSession(ctx, task, stores, previous)
+	p := r.newPass(stores)
+	p.foreground = nil
+
+	if r.shared.config.DetachAfter == 0 {
+		return p.runInOwnSession(ctx, task)
 	}
 
-	r.update(stores, func(s *Store) { s.Busy = true })
+	r.ledger.update(stores, func(s *Store) { s.Busy = true })
 
 	finished := make(chan Result, 1)
-	go func() { finished <- r.runInOwnSession(ctx, task, stores, previous) }()
+	go func() { finished <- p.runInOwnSession(ctx, task) }()
 
 	select {
 	case result := <-finished:
-		r.update(stores, func(s *Store) { s.Busy = false })
+		r.ledger.update(stores, func(s *Store) { s.Busy = false })
 		return result
 
-	case <-time.After(r.config.DetachAfter):
-		r.detached++
-		go func() { r.results <- finishedTask{task, stores, <-finished} }()
+	case <-time.After(r.shared.config.DetachAfter):
+		results := r.run.results
+		r.run.detached++
+
+		go func() { results <- finishedTask{task, stores, <-finished} }()
 
 		return Done()
 	}
 }
 
 func (r *Reconciler) finishDetached(ctx context.Context, f finishedTask) error {
-	r.detached--
-	r.update(f.stores, func(s *Store) { s.Busy = false })
+	r.run.detached--
+	r.ledger.update(f.stores, func(s *Store) { s.Busy = false })
 
 	return r.handleResult(ctx, f.task, f.stores, f.result)
 }
@@ -478,115 +457,48 @@ func (r *Reconciler) runInForeground(ctx context.Context, task Task, stores Stor
 			return Retry(err)
 		}
 
-		r.resolve(r.session, r.unfinished().Except(func(s Store) bool { return s.Busy }))
+		r.ledger.resolve(r.session, r.ledger.unfinished().Except(func(s Store) bool { return s.Busy }))
 
 		if stores = r.dueStores(task); len(stores) == 0 { // another operator has done the work
 			return Done()
 		}
 	}
 
-	return r.callTask(ctx, task, r.newPass(r.session, stores))
+	return r.newPass(stores).run(ctx, task)
 }
 
-func (r *Reconciler) runInOwnSession(ctx context.Context, task Task, stores Stores, previous *session.Session) Result {
-	if err := r.newPass(previous, stores).AwaitTiup(ctx); err != nil {
+func (p *Pass) runInOwnSession(ctx context.Context, task Task) Result {
+	if err := p.AwaitTiup(ctx); err != nil {
 		return Retry(err)
 	}
 
-	sess, err := r.config.Open(ctx, previous)
+	sess, err := p.shared.config.Open(ctx, p.Session)
 	if err != nil {
 		return Retry(err)
 	}
 	defer sess.PD.Close()
 
-	if stores = r.resolve(sess, stores); len(stores) == 0 {
+	p.Session = sess
+
+	if p.Stores = p.ledger.resolve(sess, p.Stores); len(p.Stores) == 0 {
 		return Done()
 	}
 
-	return r.callTask(ctx, task, r.newPass(sess, stores))
+	return p.run(ctx, task)
 }
 
-func (r *Reconciler) callTask(ctx context.Context, task Task, p *Pass) Result {
+func (p *Pass) run(ctx context.Context, task Task) Result {
 	defer p.close()
 
 	p.mode = task.Mode
 
-	started := r.env.Now()
+	started := p.shared.env.Now()
 	result := task.Run(ctx, p)
 
-	r.log.DebugContext(ctx, "task", "name", task.Name, "stores", p.Stores.IDs(), "result", result.kind.String(),
-		"error", result.err, "duration", r.env.Now().Sub(started))
+	p.shared.env.Log.DebugContext(ctx, "task", "name", task.Name, "stores", p.Stores.IDs(), "result", result.kind.String(),
+		"error", result.err, "duration", p.shared.env.Now().Sub(started))
 
 	return result
-}
-
-// resolve finds stores in a new session, and returns those that are still the same stores.
-func (r *Reconciler) resolve(sess *session.Session, stores Stores) (resolved Stores) {
-	nodes := sess.Match(sess.Snap).All()
-
-	r.update(stores, func(s *Store) {
-		// No monitor watches a Pending store yet, so only this function can see that it has returned.
-		wasLeavingUnwatched := s.Phase == job.Pending && s.Node.Store != nil && s.Node.Store.Leaving()
-
-		switch err := s.resolve(sess, nodes, r.op.Target); {
-		case err != nil:
-			r.failLocked(s, err)
-
-		case wasLeavingUnwatched && s.IsUp() && r.op.Target.HasReached(job.Offline):
-			s.Phase = job.Offline
-			r.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s), ""))
-
-		default:
-			resolved = append(resolved, *s)
-		}
-	})
-
-	return resolved
-}
-
-// update calls edit for the current state of each of the stores, with r.mu held.
-func (r *Reconciler) update(stores Stores, edit func(*Store)) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	for _, s := range stores {
-		edit(&r.stores[s.index])
-	}
-}
-
-func (r *Reconciler) isUnfinished(s Store) bool {
-	return !s.isDropped && !s.Phase.HasReached(r.op.Target)
-}
-
-func (r *Reconciler) unfinished() Stores { return r.Stores().Where(r.isUnfinished) }
-
-// progress returns a number that grows whenever a store advances or is dropped.
-func (r *Reconciler) progress() (sum int) {
-	for _, s := range r.Stores() {
-		sum += s.Phase.Position()
-		if s.isDropped { // the sum must grow even if a restore of PD has also reset the store to Pending
-			sum += job.Removed.Position() + 1
-		}
-	}
-
-	return sum
-}
-
-func (r *Reconciler) setDraining(draining bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	r.draining = draining
-}
-
-// isDraining reports whether PD is still migrating the Regions of a store.
-func (r *Reconciler) isDraining() bool {
-	offline := r.unfinished().In(job.Offline)
-
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	return r.draining && len(offline) > 0
 }
 
 // cleanUp ends an approved operation, also after an interrupt.
@@ -595,7 +507,7 @@ func (r *Reconciler) cleanUp(ctx context.Context, cause error) {
 		return
 	}
 
-	r.limits.release(ctx, cause)
+	r.releaseLimits(ctx, cause)
 
 	ctx, end := CleanupContext(ctx)
 	defer end()

@@ -16,6 +16,18 @@ import (
 
 // This file explains a [job.Decision] to the operator: who decided, why, and which command continues.
 
+// An advisor builds the commands with which an operator continues. It is a value, and is safe for concurrent use.
+type advisor struct {
+	// clusterArgs name the cluster. sshFlags and sameCommand are those of [Config].
+	clusterArgs string
+	sshFlags    string
+	sameCommand func(nodes []string, options ...advice.Option) string
+	// needsYes is set if a flag has approved the command, so that its repetition needs one too.
+	needsYes bool
+	// request is nil until the command has decided what it may do, and for a command without a job.
+	request *JobRequest
+}
+
 // A refusalError is the reason why a protection or a queue keeps a store from its target phase.
 type refusalError struct {
 	// kind is Cancelled, Inconclusive or Refused.
@@ -56,24 +68,24 @@ func newProtectedError(protections job.Protections) *refusalError {
 }
 
 // refusalOf returns why a decision keeps a store from its target phase, or nil.
-func (r *Reconciler) refusalOf(d job.StoreDecision) *refusalError {
+func (a advisor) refusalOf(d job.StoreDecision) *refusalError {
 	switch {
 	case d.StoppedBy != nil:
-		rest := lists.Without(r.request.Decision.Stores, func(d job.StoreDecision) bool { return d.IsLeftOut && d.StoppedBy == nil })
-		return r.newStoppedError(d.StoppedBy, lists.Map(rest, func(d job.StoreDecision) string { return d.Entry.Key() }))
+		rest := lists.Without(a.request.Decision.Stores, func(d job.StoreDecision) bool { return d.IsLeftOut && d.StoppedBy == nil })
+		return a.newStoppedError(d.StoppedBy, lists.Map(rest, func(d job.StoreDecision) string { return d.Entry.Key() }))
 
 	case d.Behind != nil:
 		return &refusalError{
 			kind:   failure.Refused,
 			reason: fmt.Sprintf("it is queued behind store %d in job %s", d.Behind.ID, d.Queue.ID),
-			hint:   fmt.Sprintf("to run the whole queue: %v", r.queueCommand(d)),
+			hint:   fmt.Sprintf("to run the whole queue: %v", a.queueCommand(d)),
 		}
 
 	case len(d.Blockers) > 0:
 		e := newProtectedError(d.Blockers)
-		if r.isOverrideFutile(d) {
+		if a.isOverrideFutile(d) {
 			e.overrides = nil
-			e.hint = fmt.Sprintf("its node is in use; to see the store at that address: %v", advice.Display.On(r.clusterArgs))
+			e.hint = fmt.Sprintf("its node is in use; to see the store at that address: %v", advice.Display.On(a.clusterArgs))
 		}
 
 		return e
@@ -84,18 +96,18 @@ func (r *Reconciler) refusalOf(d job.StoreDecision) *refusalError {
 
 // isOverrideFutile reports whether a protected store would still be refused after an override: it is not ready for a
 // prune, or a rebuild has given its node to a new store.
-func (r *Reconciler) isOverrideFutile(d job.StoreDecision) bool {
-	jobs := r.request.Jobs
-	isTooEarly := r.request.Command.Operation == change.OpPrune && !jobs.Stores[d.Entry.ID].Gone()
+func (a advisor) isOverrideFutile(d job.StoreDecision) bool {
+	jobs := a.request.Jobs
+	isTooEarly := a.request.Command.Operation == change.OpPrune && !jobs.Stores[d.Entry.ID].Gone()
 
 	return isTooEarly || slices.ContainsFunc(d.Blockers, job.Protection.IsRebuild) && jobs.HasSuccessor(&d.Entry)
 }
 
 // queueCommand returns the command that runs the queue in which a store waits. A refused command stores no
 // protection, so this one repeats the choice to keep the files.
-func (r *Reconciler) queueCommand(d job.StoreDecision) advice.Command {
-	c := d.Queue.RepeatCommand(r.clusterArgs, r.request.Jobs.Remaining(d.Queue))
-	asked := (&job.Spec{Stores: r.request.Command.Stores}).Store(d.Entry.ID, d.Entry.Node)
+func (a advisor) queueCommand(d job.StoreDecision) advice.Command {
+	c := d.Queue.RepeatCommand(a.clusterArgs, a.request.Jobs.Remaining(d.Queue))
+	asked := (&job.Spec{Stores: a.request.Command.Stores}).Store(d.Entry.ID, d.Entry.Node)
 
 	switch {
 	case !c.Has(advice.ThenPrune): // the command deletes no files
@@ -106,24 +118,26 @@ func (r *Reconciler) queueCommand(d job.StoreDecision) advice.Command {
 		c = c.With(advice.KeepData)
 	}
 
-	return r.WithOwnFlags(c)
+	return a.withOwnFlags(c)
 }
 
 // WithOwnFlags adds the SSH flags and the overrides of this command to a removal that continues its work, which would
 // fail without them.
-func (r *Reconciler) WithOwnFlags(c advice.Command) advice.Command {
-	c.ClusterArgs += r.config.SSHFlags
+func (r *Reconciler) WithOwnFlags(c advice.Command) advice.Command { return r.advisor.withOwnFlags(c) }
 
-	if r.request == nil || len(r.request.Command.Overrides) == 0 {
+func (a advisor) withOwnFlags(c advice.Command) advice.Command {
+	c.ClusterArgs += a.sshFlags
+
+	if a.request == nil || len(a.request.Command.Overrides) == 0 {
 		return c
 	}
 
-	return c.With(advice.Override(r.request.Command.Overrides...))
+	return c.With(advice.Override(a.request.Command.Overrides...))
 }
 
 // newStoppedError returns the refusal of a store that does not start because of stopper. rest names the stores that
 // can continue without it.
-func (r *Reconciler) newStoppedError(stopper *job.StoreSpec, rest []string) *refusalError {
+func (a advisor) newStoppedError(stopper *job.StoreSpec, rest []string) *refusalError {
 	e := &refusalError{kind: failure.Inconclusive, reason: fmt.Sprintf("%s may have been cancelled, which stopped the job", stopper)}
 
 	if c := stopper.Cancellation(); c != nil {
@@ -131,9 +145,9 @@ func (r *Reconciler) newStoppedError(stopper *job.StoreSpec, rest []string) *ref
 		e.reason = fmt.Sprintf("%s cancelled %s, which stopped the job", c.Who(), stopper)
 	}
 
-	e.hint = fmt.Sprintf("to see when and why: %v", advice.Audit.On(r.clusterArgs))
+	e.hint = fmt.Sprintf("to see when and why: %v", advice.Audit.On(a.clusterArgs))
 	if len(rest) > 0 {
-		e.hint = fmt.Sprintf("to continue without store %s: %s", stopper.Key(), r.repeatCommand(rest))
+		e.hint = fmt.Sprintf("to continue without store %s: %s", stopper.Key(), a.repeatCommand(rest))
 	}
 
 	return e
@@ -141,11 +155,11 @@ func (r *Reconciler) newStoppedError(stopper *job.StoreSpec, rest []string) *ref
 
 // repeatCommand returns the command line with further options. Unless nodes is nil, it replaces the values of -N.
 // ebb resume accepts no such options, so it gets the command that created the job instead.
-func (r *Reconciler) repeatCommand(nodes []string, options ...advice.Option) string {
-	if q := r.request; q != nil && q.Resumed != nil {
+func (a advisor) repeatCommand(nodes []string, options ...advice.Option) string {
+	if q := a.request; q != nil && q.Resumed != nil {
 		stores := lists.Where(q.Resumed.Spec.Stores, func(s job.StoreSpec) bool { return nodes == nil || slices.Contains(nodes, s.Key()) })
 
-		c := r.WithOwnFlags(q.Resumed.RepeatCommand(r.clusterArgs, stores))
+		c := a.withOwnFlags(q.Resumed.RepeatCommand(a.clusterArgs, stores))
 		if risks := q.Resumed.Spec.AcceptedRisks; len(risks) > 0 { // an unverified job has none
 			c = c.With(advice.AcceptRisk(risks...))
 		}
@@ -153,15 +167,15 @@ func (r *Reconciler) repeatCommand(nodes []string, options ...advice.Option) str
 		return c.With(options...).String()
 	}
 
-	if !r.config.Interactive && !r.config.DryRun {
+	if a.needsYes {
 		options = append(options, advice.Yes)
 	}
 
-	return r.config.SameCommand(nodes, options...)
+	return a.sameCommand(nodes, options...)
 }
 
 // adviseOn returns the ways forward after refusals. One command has all overrides, and comes last.
-func (r *Reconciler) adviseOn(refusals ...*refusalError) (hints []string) {
+func (a advisor) adviseOn(refusals ...*refusalError) (hints []string) {
 	var overrides []string
 
 	for _, e := range refusals {
@@ -178,14 +192,14 @@ func (r *Reconciler) adviseOn(refusals ...*refusalError) (hints []string) {
 	}
 
 	if len(overrides) > 0 {
-		hints = append(hints, purpose+r.repeatCommand(nil, advice.Override(overrides...)))
+		hints = append(hints, purpose+a.repeatCommand(nil, advice.Override(overrides...)))
 	}
 
 	return hints
 }
 
 // describeDecision returns a finding for each store that is not treated as the command line asks, and for each override.
-func (r *Reconciler) describeDecision(q *JobRequest) (findings []finding.Finding) {
+func (a advisor) describeDecision(q *JobRequest) (findings []finding.Finding) {
 	asked := job.Spec{Stores: q.Command.Stores}
 
 	for _, d := range q.Decision.Stores {
@@ -200,8 +214,8 @@ func (r *Reconciler) describeDecision(q *JobRequest) (findings []finding.Finding
 			continue
 		}
 
-		if refusal := r.refusalOf(d); refusal != nil {
-			add(finding.Warning, fmt.Sprintf("%s will not be removed: %v", store, refusal), r.adviseOn(refusal)[0])
+		if refusal := a.refusalOf(d); refusal != nil {
+			add(finding.Warning, fmt.Sprintf("%s will not be removed: %v", store, refusal), a.adviseOn(refusal)[0])
 			continue
 		}
 
@@ -210,7 +224,7 @@ func (r *Reconciler) describeDecision(q *JobRequest) (findings []finding.Finding
 		}
 
 		if kept := q.findFileProtections(store, asked.Store(store.ID, store.Node)); len(kept) > 0 {
-			add(finding.Warning, fmt.Sprintf("the files of %s will not be deleted: %v", store, kept), r.adviseOn(newProtectedError(kept))[0])
+			add(finding.Warning, fmt.Sprintf("the files of %s will not be deleted: %v", store, kept), a.adviseOn(newProtectedError(kept))[0])
 		}
 	}
 

@@ -57,7 +57,7 @@ func (r *Reconciler) NewJobRequest(ctx context.Context, jobs *Jobs, selected Sel
 	names := lists.Map(selected.Names, strings.TrimSpace)
 	q := &JobRequest{Jobs: jobs, Command: job.Command{
 		Operation: selected.Operation,
-		Overrides: r.config.Overrides,
+		Overrides: r.shared.config.Overrides,
 		OneByOne:  selected.OneByOne,
 		IsRepair:  selected.Operation == change.OpScaleIn && r.namesOnlyDeadStores(names, selected.Nodes),
 	}}
@@ -95,7 +95,7 @@ func (r *Reconciler) NewJobRequest(ctx context.Context, jobs *Jobs, selected Sel
 // decide sets the decision and the nodes of a request.
 func (r *Reconciler) decide(q *JobRequest, records job.Records, nodes []topology.Node) {
 	q.Decision = job.Decide(q.Command, records, q.Jobs.Observation)
-	r.request = q
+	r.advisor.request = q
 
 	for _, d := range q.Decision.Stores {
 		i := slices.IndexFunc(newStores(nodes), func(s Store) bool { return s.is(&d.Entry) })
@@ -103,7 +103,7 @@ func (r *Reconciler) decide(q *JobRequest, records job.Records, nodes []topology
 		switch {
 		case i < 0: // a cancelled store of a resumed job
 		case d.IsLeftOut:
-			r.setOutcome(d.Entry, r.refusalOf(d))
+			r.setOutcome(d.Entry, r.advisor.refusalOf(d))
 		default:
 			q.Nodes = append(q.Nodes, nodes[i])
 		}

@@ -22,6 +22,17 @@ const (
 	restoreReminderInterval = 15 * time.Minute
 )
 
+// restoreWatch is what the foreground has seen of restores of PD.
+type restoreWatch struct {
+	// awaitsResume is set between ebb pd restore and ebb pd resume. resumedAt is the time when it was last cleared.
+	awaitsResume bool
+	resumedAt    time.Time
+	// remindedAt is the time when the operation last said that it waits for ebb pd resume.
+	remindedAt time.Time
+	// mark identifies the last restore of PD before the operation.
+	mark string
+}
+
 // checkRestore reads whether PD awaits ebb pd resume, and reports when that begins and ends.
 func (r *Reconciler) checkRestore(ctx context.Context) error {
 	awaits, err := r.session.ReadAwaitsResume(ctx)
@@ -29,30 +40,30 @@ func (r *Reconciler) checkRestore(ctx context.Context) error {
 		return err
 	}
 
-	if awaits == r.awaitsResume {
+	if awaits == r.restore.awaitsResume {
 		r.remindOfResume()
 		return nil
 	}
 
-	r.awaitsResume, r.remindedAt = awaits, r.env.Now()
+	r.restore.awaitsResume, r.restore.remindedAt = awaits, r.env.Now()
 
 	if !awaits {
-		r.resumedAt = r.env.Now()
+		r.restore.resumedAt = r.env.Now()
 		r.env.Progressf("PD has resumed after its restore; continuing")
 		return nil
 	}
 
-	text := fmt.Sprintf("PD was restored from a backup; waiting until scheduling is resumed with: %v", advice.PDResume.On(r.clusterArgs))
+	text := fmt.Sprintf("PD was restored from a backup; waiting until scheduling is resumed with: %v", advice.PDResume.On(r.advisor.clusterArgs))
 	r.env.Warnf("%s", text)
-	r.config.Frontend.Report(NeedsAttention{Text: text})
+	r.shared.config.Frontend.Report(NeedsAttention{Text: text})
 
 	return nil
 }
 
 func (r *Reconciler) remindOfResume() {
-	if r.awaitsResume && r.env.Now().Sub(r.remindedAt) >= restoreReminderInterval {
-		r.remindedAt = r.env.Now()
-		r.env.Progressf("still waiting until scheduling is resumed with: %v", advice.PDResume.On(r.clusterArgs))
+	if r.restore.awaitsResume && r.env.Now().Sub(r.restore.remindedAt) >= restoreReminderInterval {
+		r.restore.remindedAt = r.env.Now()
+		r.env.Progressf("still waiting until scheduling is resumed with: %v", advice.PDResume.On(r.advisor.clusterArgs))
 	}
 }
 
@@ -60,12 +71,12 @@ func (r *Reconciler) remindOfResume() {
 func (r *Reconciler) awaitResume(ctx context.Context) error {
 	started := r.env.Now()
 
-	if err := r.checkRestore(ctx); err != nil || !r.awaitsResume {
+	if err := r.checkRestore(ctx); err != nil || !r.restore.awaitsResume {
 		return err
 	}
 
-	for r.awaitsResume {
-		if r.op.Timeout > 0 && r.env.Now().Sub(started) >= r.op.Timeout {
+	for r.restore.awaitsResume {
+		if r.ledger.op.Timeout > 0 && r.env.Now().Sub(started) >= r.ledger.op.Timeout {
 			return r.explainEarlyExit(nil, "not finished in time")
 		}
 
@@ -82,45 +93,46 @@ func (r *Reconciler) awaitResume(ctx context.Context) error {
 		return err
 	}
 
-	r.resolve(r.session, r.Stores())
+	r.ledger.resolve(r.session, r.Stores())
 
 	return nil
 }
 
 // AwaitsResume reads whether PD awaits ebb pd resume. A task calls it before it concludes anything from a store that
-// is Up again, because PD can have been restored since the pass began.
+// is Up again, because PD can have been restored since the pass began. A [Background] task must not
+// call it, nor ResumedAt or HaltReturned.
 func (p *Pass) AwaitsResume(ctx context.Context) (bool, error) {
-	err := p.r.checkRestore(ctx)
-	return p.r.awaitsResume, err
+	err := p.foreground.checkRestore(ctx)
+	return p.foreground.restore.awaitsResume, err
 }
 
 // ResumedAt returns the local time at which the operation last saw the end of a restore; zero if it has seen none.
-func (p *Pass) ResumedAt() time.Time { return p.r.resumedAt }
+func (p *Pass) ResumedAt() time.Time { return p.foreground.restore.resumedAt }
 
 // HaltReturned ends the work on a store that had started to leave and is Up again, and stops the queue. Unless a
 // restore explains that, it is a conflict, which withdraws the approval of the store.
 func (p *Pass) HaltReturned(ctx context.Context, stores Stores) {
-	r := p.r
+	r := p.foreground
 	mark, err := p.Session.ReadRestoreMark(ctx)
-	wasRestored := err == nil && mark != r.restoreMark
+	wasRestored := err == nil && mark != r.restore.mark
 
-	r.update(stores, func(s *Store) {
+	r.ledger.update(stores, func(s *Store) {
 		if s.isCancelled || !wasRestored {
-			r.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s),
+			r.ledger.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s),
 				advice.New("%v shows who cancelled it", advice.Audit.On(p.Session.ClusterArgs)).Line()))
 
 			return
 		}
 
 		s.Phase = job.Pending
-		r.haltLocked(s, failure.Partial.Wrap(errors.New(s.String()+" is Up since PD was restored from a backup"),
-			advice.New("to see which jobs the backup has, and how to resume them: %v", advice.Display.On(r.clusterArgs)).Line()))
+		r.ledger.haltLocked(s, failure.Partial.Wrap(errors.New(s.String()+" is Up since PD was restored from a backup"),
+			advice.New("to see which jobs the backup has, and how to resume them: %v", advice.Display.On(r.advisor.clusterArgs)).Line()))
 	})
 }
 
 // checkNotRestored returns an error if PD was restored after the approval of a job, and awaits ebb pd resume.
 func (p *Pass) checkNotRestored(ctx context.Context, plan *change.Plan) error {
-	if p.r.op.Job == nil || p.r.startedBeforeResume {
+	if p.ledger.op.Job == nil || p.startedBeforeResume {
 		return nil
 	}
 

@@ -17,7 +17,7 @@ import (
 // A job in PD proves no approval. Unless it was approved on this machine, its plan needs a confirmation or a digest,
 // and it loses its accepted risks and its overrides.
 func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) {
-	r.config.Frontend.Report(Resuming{j, r.session.Now()})
+	r.shared.config.Frontend.Report(Resuming{j, r.session.Now()})
 
 	nodes, err := jobs.RemainingNodes(r.session, j)
 	if err != nil {
@@ -29,7 +29,7 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 	rest := *j
 	rest.Spec.Stores = jobs.Remaining(j)
 
-	isVerified, err := LocalApprovals(&r.env).Covers(&rest)
+	isVerified, err := LocalApprovals(r.env).Covers(&rest)
 	if err != nil {
 		r.env.Warnf("read the approval of job %s: %v", j.ID, err)
 	}
@@ -64,11 +64,11 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 
 // CheckStillApproved returns a refusal if the approval of one of the stores of a job has ended, as of the latest session.
 func (r *Reconciler) CheckStillApproved(jobs *Jobs, j *job.Job, stores ...job.StoreSpec) error {
-	return r.checkApprovedAt(r.session.Snap.Stores, jobs, j, stores)
+	return r.advisor.checkApprovedAt(r.session.Snap.Stores, jobs, j, stores)
 }
 
 // checkApprovedAt implements [Reconciler.CheckStillApproved] for the given records of PD.
-func (r *Reconciler) checkApprovedAt(records []cluster.Store, jobs *Jobs, j *job.Job, stores []job.StoreSpec) error {
+func (a advisor) checkApprovedAt(records []cluster.Store, jobs *Jobs, j *job.Job, stores []job.StoreSpec) error {
 	now := jobs.Observation
 	now.Stores = cluster.IndexStores(records)
 
@@ -77,7 +77,7 @@ func (r *Reconciler) checkApprovedAt(records []cluster.Store, jobs *Jobs, j *job
 			continue
 		}
 
-		renewal := j.RepeatCommand(r.clusterArgs, []job.StoreSpec{s}).With(advice.DryRun)
+		renewal := j.RepeatCommand(a.clusterArgs, []job.StoreSpec{s}).With(advice.DryRun)
 
 		return failure.Refused.New(
 			fmt.Sprintf("resume job %s: the approval to force-remove %s has ended, because the store has sent a heartbeat since", j.ID, &s),
@@ -91,7 +91,7 @@ func (r *Reconciler) checkApprovedAt(records []cluster.Store, jobs *Jobs, j *job
 // approved. That can have happened after [Reconciler.CheckStillApproved], during a prompt or the wait for the lock. The
 // fence compares the heartbeats with its own first observation, which is enough only for a new approval.
 func (p *Pass) checkSilentSinceApproval(ctx context.Context) error {
-	q := p.r.op.Job
+	q := p.ledger.op.Job
 	if q == nil || q.Resumed == nil {
 		return nil
 	}
@@ -101,5 +101,5 @@ func (p *Pass) checkSilentSinceApproval(ctx context.Context) error {
 		return err
 	}
 
-	return p.r.checkApprovedAt(stores, q.Jobs, q.Resumed, q.Resumed.Spec.Stores)
+	return p.ledger.advisor.checkApprovedAt(stores, q.Jobs, q.Resumed, q.Resumed.Spec.Stores)
 }

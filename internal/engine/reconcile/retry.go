@@ -47,17 +47,17 @@ func (r *Reconciler) handleResult(ctx context.Context, task Task, stores Stores,
 
 	case task.Mode == Optional:
 		if ctx.Err() == nil {
-			r.warnOnce(reasonOf(err) + "; retrying")
+			r.shared.warnOnce(reasonOf(err) + "; retrying")
 		}
 
 	case ctx.Err() != nil, !r.mayRetry(stores):
 		return err
 
 	case result.kind == resultFail:
-		r.fail(err, stores)
+		r.ledger.fail(err, stores)
 
 	default:
-		r.requeue(err, stores, true)
+		r.ledger.requeue(err, stores, true)
 	}
 
 	return nil
@@ -71,26 +71,26 @@ func isFatal(err error) bool { return isJobLost(err) || errors.Is(err, pdclient.
 // command instead, because the operator is still there to read the error. A repeated job is an exception if it has
 // other stores that can continue.
 func (r *Reconciler) mayRetry(failed Stores) bool {
-	if !r.op.Unattended || !r.IsApproved() {
+	if !r.ledger.op.Unattended || !r.IsApproved() {
 		return false
 	}
 
-	others := r.unfinished().Except(func(s Store) bool { return s.Err != nil || len(failed.WithID(s.ID)) > 0 })
+	others := r.ledger.unfinished().Except(func(s Store) bool { return s.Err != nil || len(failed.WithID(s.ID)) > 0 })
 	if r.isRepeated() && len(others) > 0 {
 		return true
 	}
 
-	return r.HasChanged() || r.env.Now().Sub(r.approvedAt) >= RetryDelay
+	return r.HasChanged() || r.ledger.sinceApproval() >= RetryDelay
 }
 
 // requeue records a failure of stores, and schedules their retry. With announce, it warns of each first failure.
-func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
-	now := r.env.Now()
+func (l *ledger) requeue(err error, stores Stores, announce bool) {
+	now := l.shared.env.Now()
 
 	var newlyFailed Stores
 
-	r.update(stores, func(s *Store) {
-		if !r.isUnfinished(*s) {
+	l.update(stores, func(s *Store) {
+		if !l.isUnfinished(*s) {
 			return
 		}
 
@@ -100,32 +100,32 @@ func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
 		}
 
 		s.Err = err
-		if r.op.Unattended {
+		if l.op.Unattended {
 			s.retryAt = now.Add(RetryDelay)
 		}
 	})
 
-	r.log.Info("postponed", "stores", stores.IDs(), "error", err)
+	l.shared.env.Log.Info("postponed", "stores", stores.IDs(), "error", err)
 
 	if announce {
 		for _, s := range newlyFailed {
-			r.env.Warnf("%s cannot continue yet and will be retried: %s", s, reasonOf(err))
-			r.showRemediation(err)
+			l.shared.env.Warnf("%s cannot continue yet and will be retried: %s", s, reasonOf(err))
+			l.showRemediation(err)
 		}
 	}
 
-	if r.op.Unattended {
-		r.escalate(err, stores)
+	if l.op.Unattended {
+		l.escalate(err, stores)
 	}
 }
 
 // escalate reports [NeedsAttention] for the failed stores that a retry is unlikely to help.
-func (r *Reconciler) escalate(err error, stores Stores) {
-	now, isRefused := r.env.Now(), failure.KindOf(err) == failure.Refused
+func (l *ledger) escalate(err error, stores Stores) {
+	now, isRefused := l.shared.env.Now(), failure.KindOf(err) == failure.Refused
 
 	var due Stores
 
-	r.update(stores, func(s *Store) {
+	l.update(stores, func(s *Store) {
 		needsPerson := isRefused || s.isDropped || now.Sub(s.failingSince) >= escalationDelay
 		if s.Err != nil && needsPerson && !s.isEscalated {
 			s.isEscalated = true
@@ -134,57 +134,46 @@ func (r *Reconciler) escalate(err error, stores Stores) {
 	})
 
 	for _, s := range due {
-		r.config.Frontend.Report(NeedsAttention{Text: s.String() + " cannot continue: " + reasonOf(err)})
+		l.shared.config.Frontend.Report(NeedsAttention{Text: s.String() + " cannot continue: " + reasonOf(err)})
 	}
 }
 
 // fail drops stores that cannot make progress. If the operation continues, it reports them now.
-func (r *Reconciler) fail(err error, stores Stores) {
-	r.update(stores, func(s *Store) { r.failLocked(s, err) })
-	r.escalate(err, stores)
+func (l *ledger) fail(err error, stores Stores) {
+	l.update(stores, func(s *Store) { l.failLocked(s, err) })
+	l.escalate(err, stores)
 
-	if len(r.unfinished()) == 0 {
+	if len(l.unfinished()) == 0 {
 		return
 	}
 
 	for _, s := range stores {
-		r.env.Warnf("%s cannot continue: %s", s, reasonOf(err))
+		l.shared.env.Warnf("%s cannot continue: %s", s, reasonOf(err))
 	}
 
-	r.showRemediation(err)
+	l.showRemediation(err)
 }
 
-func (r *Reconciler) showRemediation(err error) {
+func (l *ledger) showRemediation(err error) {
 	if hint := remediationOf(err); hint != "" {
-		r.env.Hintf("%s", hint)
+		l.shared.env.Hintf("%s", hint)
 	}
 }
 
-// failLocked drops a store that cannot make progress. The operation fails when the others have finished.
-func (r *Reconciler) failLocked(s *Store, err error) {
-	r.log.Warn("store failed", "store", s.String(), "error", err)
-
-	s.Err, s.isDropped = err, true
-
-	if r.finalErr == nil {
-		r.finalErr = errStoresFailed
-	}
-}
-
-func (r *Reconciler) warnOnce(text string) {
-	if _, shown := r.warned.LoadOrStore(text, true); !shown {
-		r.env.Warnf("%s", text)
+func (sh *shared) warnOnce(text string) {
+	if _, shown := sh.warned.LoadOrStore(text, true); !shown {
+		sh.env.Warnf("%s", text)
 	}
 }
 
 func (r *Reconciler) setContact(err error) {
-	isReachable, wasReachable := err == nil, r.contactErr == nil
+	isReachable, wasReachable := err == nil, r.run.contactErr == nil
 	if isReachable != wasReachable {
-		r.lostAt = r.env.Now()
-		r.config.Frontend.Report(ContactChanged{err})
+		r.run.lostAt = r.env.Now()
+		r.shared.config.Frontend.Report(ContactChanged{err})
 	}
 
-	r.contactErr = err
+	r.run.contactErr = err
 }
 
 // awaitNextPass waits until the next pass is due. delay is the one that the tasks requested, or 0. It returns an
@@ -194,16 +183,16 @@ func (r *Reconciler) awaitNextPass(ctx context.Context, delay time.Duration) err
 		return err
 	}
 
-	onlyRetriesRemain := !r.isWaitingForOthers() && r.contactErr == nil
+	onlyRetriesRemain := !r.isWaitingForOthers() && r.run.contactErr == nil
 	if delay == 0 || onlyRetriesRemain {
 		delay = shorterDelay(delay, r.idleDelay())
 	}
 
-	if r.op.Timeout > 0 {
-		delay = min(delay, r.op.Timeout-r.env.Now().Sub(r.approvedAt))
+	if r.ledger.op.Timeout > 0 {
+		delay = min(delay, r.ledger.op.Timeout-r.ledger.sinceApproval())
 	}
 
-	if r.detached == 0 {
+	if r.run.detached == 0 {
 		if r.env.Sleep(ctx, delay) != nil {
 			return r.explainEarlyExit(context.Canceled, "interrupted")
 		}
@@ -212,7 +201,7 @@ func (r *Reconciler) awaitNextPass(ctx context.Context, delay time.Duration) err
 	}
 
 	select {
-	case f := <-r.results:
+	case f := <-r.run.results:
 		return r.finishDetached(ctx, f)
 	case <-time.After(delay):
 		return nil
@@ -223,12 +212,12 @@ func (r *Reconciler) awaitNextPass(ctx context.Context, delay time.Duration) err
 
 // isWaitingForOthers reports whether the operation waits for PD or for a person, so that no deadline applies.
 func (r *Reconciler) isWaitingForOthers() bool {
-	return r.isDraining() || r.hasDelayedStores || r.awaitsResume
+	return r.ledger.isDraining() || r.run.hasDelayedStores || r.restore.awaitsResume
 }
 
 // idleDelay returns the time until the next retry, and reports the waiting stores every few minutes.
 func (r *Reconciler) idleDelay() time.Duration {
-	if r.contactErr != nil {
+	if r.run.contactErr != nil {
 		return contactRetryDelay
 	}
 
@@ -237,8 +226,8 @@ func (r *Reconciler) idleDelay() time.Duration {
 		return RetryDelay
 	}
 
-	if now.Sub(r.waitingReportedAt) >= waitingReportInterval {
-		r.waitingReportedAt = now
+	if now.Sub(r.run.waitingReportedAt) >= waitingReportInterval {
+		r.run.waitingReportedAt = now
 		r.env.Notef("retrying %s until %s: %s",
 			humanize.AbbreviateList(lists.Map(waiting, Store.String)), deadlineOf(waiting).Format("15:04"), reasonOf(waiting[0].Err))
 	}
@@ -250,7 +239,7 @@ func (r *Reconciler) idleDelay() time.Duration {
 
 // waitingStores returns the stores that wait for a retry.
 func (r *Reconciler) waitingStores() Stores {
-	return r.unfinished().Where(func(s Store) bool { return s.Err != nil && !s.Busy })
+	return r.ledger.unfinished().Where(func(s Store) bool { return s.Err != nil && !s.Busy })
 }
 
 // deadlineOf returns the time at which all the waiting stores have exceeded their progress deadline.
@@ -261,10 +250,10 @@ func deadlineOf(waiting Stores) time.Time {
 // checkDeadlines returns why the operation must not wait any longer, or nil.
 func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 	now := r.env.Now()
-	outage := now.Sub(r.lostAt).Round(time.Second)
+	outage := now.Sub(r.run.lostAt).Round(time.Second)
 
 	maxOutage := ContactTimeout
-	if r.op.Unattended {
+	if r.ledger.op.Unattended {
 		maxOutage = ProgressDeadline
 	}
 
@@ -272,13 +261,13 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return r.explainEarlyExit(context.Canceled, "interrupted")
 
-	case r.op.Timeout > 0 && now.Sub(r.approvedAt) >= r.op.Timeout:
+	case r.ledger.isTimedOut():
 		return r.explainEarlyExit(errTimeout, "timed out")
 
-	case r.contactErr != nil && outage >= maxOutage:
-		return failure.Unreachable.Wrap(fmt.Errorf("watch: no response from PD for %s: %w", outage, r.contactErr), "")
+	case r.run.contactErr != nil && outage >= maxOutage:
+		return failure.Unreachable.Wrap(fmt.Errorf("watch: no response from PD for %s: %w", outage, r.run.contactErr), "")
 
-	case r.contactErr != nil, r.isWaitingForOthers(), r.detached > 0, slices.ContainsFunc(waiting, Store.isWaitExpected):
+	case r.run.contactErr != nil, r.isWaitingForOthers(), r.run.detached > 0, slices.ContainsFunc(waiting, Store.isWaitExpected):
 		return nil //nolint:nilerr // an outage is an error only once it has lasted too long
 
 	case len(waiting) == 0 || !now.Before(deadlineOf(waiting)):
@@ -292,25 +281,25 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 // lacks time, the error starts with why and describes that work. Otherwise it is err.
 func (r *Reconciler) explainEarlyExit(err error, why string) error {
 	switch {
-	case r.awaitsResume:
+	case r.restore.awaitsResume:
 		return failure.InProgress.New(why+"; the job is waiting for ebb pd resume", "")
-	case r.isDraining() && r.contactErr != nil:
-		r.env.NextStepf("to check PD: %v", advice.PDHealth.On(r.clusterArgs))
+	case r.ledger.isDraining() && r.run.contactErr != nil:
+		r.env.NextStepf("to check PD: %v", advice.PDHealth.On(r.advisor.clusterArgs))
 		return failure.InProgress.New(why+"; PD does not respond, so the state of the migration is unknown", "")
-	case r.isDraining() && len(r.unfinished().In(job.Offline).Except(r.IsPaused)) == 0:
+	case r.ledger.isDraining() && len(r.ledger.unfinished().In(job.Offline).Except(r.IsPaused)) == 0:
 		return failure.InProgress.New(why+"; the scale-in stays paused", "")
-	case r.isDraining() && r.isStalled.Load():
+	case r.ledger.isDraining() && read(r.ledger, func() bool { return r.ledger.stalled }):
 		r.env.NextStepf("for the causes and their remediation: %v", advice.Diagnose.On(r.session.ClusterArgs))
 		return failure.InProgress.New(why+"; the migration is stalled", "")
-	case r.isDraining():
+	case r.ledger.isDraining():
 		return failure.InProgress.New(why+"; PD continues the migration", "")
-	case r.hasDelayedStores:
+	case r.run.hasDelayedStores:
 		return failure.InProgress.New(why+"; the queued stores are still waiting", "")
 	case r.hasFailedStores():
 		return err
-	case !errors.Is(err, errTimeout) && !slices.ContainsFunc(r.unfinished(), Store.isWaitExpected): // Ctrl-C has aborted a task
+	case !errors.Is(err, errTimeout) && !slices.ContainsFunc(r.ledger.unfinished(), Store.isWaitExpected): // Ctrl-C has aborted a task
 		return err
-	case len(r.unfinished().In(job.Tombstone)) > 0:
+	case len(r.ledger.unfinished().In(job.Tombstone)) > 0:
 		return failure.InProgress.New(why+"; the teardown continues only when you run the command again", "")
 	}
 

@@ -53,7 +53,7 @@ type Task struct {
 
 // ProposeAgain returns a task that obtains another approval for the stores that the last plan has left out.
 func ProposeAgain(name string) Task {
-	run := func(ctx context.Context, p *Pass) error { return p.r.proposeAndApply(ctx, p) }
+	run := func(ctx context.Context, p *Pass) error { return p.foreground.proposeAndApply(ctx, p) }
 	return Task{Name: name, Due: InPhase(job.Pending), Run: Retrying(run), Refresh: true}
 }
 

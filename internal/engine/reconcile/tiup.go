@@ -25,11 +25,11 @@ const (
 // AwaitTiup is like [Pass.AwaitTiup] for a command that has no plan yet. It replaces the session after a wait,
 // so that the plan includes tiup's changes. A dry run does not wait.
 func (r *Reconciler) AwaitTiup(ctx context.Context) error {
-	if isIdle := r.session.CheckTiupIdle(ctx) == nil; isIdle || r.config.DryRun {
+	if isIdle := r.session.CheckTiupIdle(ctx) == nil; isIdle || r.shared.config.DryRun {
 		return nil
 	}
 
-	if err := r.newPass(r.session, nil).AwaitTiup(ctx); err != nil {
+	if err := r.newPass(nil).AwaitTiup(ctx); err != nil {
 		return err
 	}
 
@@ -40,7 +40,7 @@ func (r *Reconciler) AwaitTiup(ctx context.Context) error {
 // deadline, or if a store of the pass is cancelled. The caller must not hold the lock. An [Optional] task gets
 // the error without a wait, which would delay the other tasks.
 func (p *Pass) AwaitTiup(ctx context.Context) error {
-	r := p.r
+	sh := p.shared
 
 	var deadline time.Time
 
@@ -52,24 +52,24 @@ func (p *Pass) AwaitTiup(ctx context.Context) error {
 			return err
 		}
 
-		now := r.env.Now()
+		now := sh.env.Now()
 		if deadline.IsZero() {
 			deadline = now.Add(tiupTimeout)
 		}
 
-		deadline = r.rememberTiupDeadline(busy.Command, deadline)
+		deadline = sh.rememberTiupDeadline(busy.Command, deadline)
 
 		switch {
 		case !now.Before(deadline):
 			return fmt.Errorf("stopped waiting for tiup: %w", err)
-		case len(p.Stores) > 0 && r.op.Timeout > 0 && now.Sub(r.approvedAt) >= r.op.Timeout:
+		case len(p.Stores) > 0 && p.ledger.isTimedOut():
 			return failure.InProgress.Wrap(fmt.Errorf("--timeout expired: %w", err), "")
 		}
 
 		p.warnOfRestart(busy.Command)
 		p.Session.Env.ProgressOnce(fmt.Sprintf("waiting for %v to finish, until %s at the latest", busy.Command, deadline.Format("15:04")))
 
-		if err := r.env.Sleep(ctx, tiupPollInterval); err != nil {
+		if err := sh.env.Sleep(ctx, tiupPollInterval); err != nil {
 			return err
 		}
 
@@ -127,16 +127,13 @@ func (p *Pass) checkNotCancelled(ctx context.Context) error {
 		return nil
 	}
 
-	if err := p.r.checkCovered(ctx, p.Stores); errors.Is(err, errStoreCancelled) || isFatal(err) {
+	if err := p.ledger.checkCovered(ctx, p.Stores); errors.Is(err, errStoreCancelled) || isFatal(err) {
 		return err
 	}
 
 	for _, s := range p.Stores.In(job.Offline) { // checkCovered skips a store that has reached its target
 		if entry := s.In(new(p.Spec())); entry != nil && entry.IsCancelled() {
-			p.r.mu.Lock()
-			err := p.r.cancelledError(entry)
-			p.r.mu.Unlock()
-
+			err := read(p.ledger, func() error { return p.ledger.cancelledErrorLocked(entry) })
 			p.Halt(err, Stores{s})
 
 			return err
@@ -147,8 +144,8 @@ func (p *Pass) checkNotCancelled(ctx context.Context) error {
 }
 
 // rememberTiupDeadline returns the first deadline that was proposed for a command, so that no retry extends it.
-func (r *Reconciler) rememberTiupDeadline(command tiup.Command, proposed time.Time) time.Time {
-	first, _ := r.tiupDeadlines.LoadOrStore(command, proposed)
+func (sh *shared) rememberTiupDeadline(command tiup.Command, proposed time.Time) time.Time {
+	first, _ := sh.tiupDeadlines.LoadOrStore(command, proposed)
 	deadline, _ := first.(time.Time)
 
 	return deadline

@@ -50,17 +50,17 @@ func ApplyWithoutPD(ctx context.Context, env *session.Env, frontend Frontend, pl
 }
 
 func (p *Pass) applyToUnwritablePD(ctx context.Context, plan *change.Plan) error {
-	r := p.r
+	sh := p.shared
 
-	if err := p.recordChange(ApplyWithoutPD(ctx, &r.env, r.config.Frontend, plan)); err != nil {
+	if err := p.recordChange(ApplyWithoutPD(ctx, sh.env, sh.config.Frontend, plan)); err != nil {
 		return err
 	}
 
-	if err := r.audit.begin(ctx, plan.Command, r.op.AuditTarget, nil, ""); err != nil {
-		r.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
+	if err := sh.audit.begin(ctx, plan.Command, p.ledger.op.AuditTarget, nil, ""); err != nil {
+		sh.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
 	}
 
-	r.audit.setNote("ran without the cluster lock, because PD could not write")
+	sh.audit.setNote("ran without the cluster lock, because PD could not write")
 
 	return nil
 }
