@@ -95,7 +95,7 @@ func (sess *Session) CheckEditable(nodes []topology.Node, removed bool) error {
 // CheckTopologyUnchanged returns an error if the plan edits the topology file and the file has changed
 // since the plan was made.
 func (sess *Session) CheckTopologyUnchanged(p *change.Plan) error {
-	if p.Topology == "" || p.Command == change.OpCancelOffline { // the file is no reason to stay Offline
+	if p.Topology == "" || change.TraitsOf(p.Command).Cancels { // the file is no reason to stay Offline
 		return nil
 	}
 

@@ -23,6 +23,9 @@ type Command struct {
 	IsRepair bool
 }
 
+// Traits returns those of the operation.
+func (c *Command) Traits() change.Traits { return change.TraitsOf(c.Operation) }
+
 // A Decision is what a [Command] may do.
 type Decision struct {
 	// Stores has an element for each store of the command, in the order in which they start.
@@ -89,7 +92,7 @@ func Decide(c Command, records Records, observed Observation) Decision {
 // Blockers returns the protections that forbid the next step of a store in a phase. A running job calls it before
 // each pass, because protections can be added at any time.
 func (c *Command) Blockers(s *StoreSpec, phase Phase) Protections {
-	isForced := c.Operation == change.OpForceRemove
+	isForced := c.Traits().Destroys
 	startsLiveStore := phase == Pending && !c.IsRepair
 	startsRepair := phase == Pending && c.IsRepair
 	tearsDown := phase == Tombstone && s.Target == Removed && !isForced
@@ -160,7 +163,7 @@ func (d *decider) findListed(store *StoreSpec) (listed *StoreSpec) {
 			continue
 		}
 
-		if j.Command == change.OpForceRemove { // a rebuild lists what it moves, and not what may be deleted
+		if j.Traits().Destroys { // a rebuild lists what it moves, and not what may be deleted
 			continue
 		}
 

@@ -384,9 +384,12 @@ func (s *Spec) Covers(other *Spec) bool {
 	return s.Cleanup == other.Cleanup && encode(&common) == encode(new(other.Clone()))
 }
 
+// Traits returns those of the operation that the job runs.
+func (j *Job) Traits() change.Traits { return change.TraitsOf(j.Command) }
+
 // NeedsTopology reports whether the job prunes or rebuilds stores, which it cannot do without the topology.
 func (j *Job) NeedsTopology() bool {
-	if j.Command == change.OpForceRemove {
+	if j.Traits().Destroys {
 		return j.Spec.HasRebuild()
 	}
 
@@ -397,7 +400,7 @@ func (j *Job) NeedsTopology() bool {
 // no overrides, because anyone can forge a job, and no flags for the protections, which apply anyway.
 func (j *Job) RepeatCommand(clusterArgs string, stores []StoreSpec) advice.Command {
 	spec := &j.Spec
-	isScaleIn := j.Command == change.OpScaleIn
+	isScaleIn := j.Traits().Drains
 	c := advice.Action(j.Command).On(clusterArgs).WithNodes(lists.Map(stores, func(s StoreSpec) string { return s.Key() })...)
 
 	addIf := func(isSet bool, option advice.Option) {
@@ -406,7 +409,7 @@ func (j *Job) RepeatCommand(clusterArgs string, stores []StoreSpec) advice.Comma
 		}
 	}
 
-	isRebuild := j.Command == change.OpForceRemove && spec.HasRebuild()
+	isRebuild := j.Traits().Destroys && spec.HasRebuild()
 
 	addIf(isRebuild, advice.Rebuild)
 	addIf(spec.OneByOne, advice.OneByOne)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -189,7 +188,7 @@ func (o *Observation) HasConflict(j *Job, s *StoreSpec) bool {
 // failure. A new PD leader can hide up to five minutes of heartbeats, because PD persists them only that often.
 func (o *Observation) HasApprovalEnded(j *Job, s *StoreSpec) bool {
 	store := o.Stores[s.ID]
-	if j.Command != change.OpForceRemove || store == nil || !store.LastHeartbeat.After(s.ApprovedAt) {
+	if !j.Traits().Destroys || store == nil || !store.LastHeartbeat.After(s.ApprovedAt) {
 		return false
 	}
 
@@ -200,7 +199,7 @@ func (o *Observation) HasApprovalEnded(j *Job, s *StoreSpec) bool {
 // isOvertaken reports whether something else has removed a store that a force-remove has never marked. If PD has dropped
 // the store, the record that showed the end of the approval is gone.
 func (o *Observation) isOvertaken(j *Job, s *StoreSpec) bool {
-	if j.Command != change.OpForceRemove {
+	if !j.Traits().Destroys {
 		return false
 	}
 

@@ -164,7 +164,7 @@ func (p *Pass) recheck(ctx context.Context, plan *change.Plan) (*change.Plan, er
 	p.shared.logFindings(ctx, "recheck", fresh.Findings)
 
 	findings := fresh.Findings
-	if plan.Command != change.OpScaleIn && plan.Command != change.OpPrune {
+	if !change.TraitsOf(plan.Command).AllowsNewWarnings {
 		findings = p.RejectNewWarnings(findings)
 	}
 
@@ -191,7 +191,7 @@ func (e *StalePlanError) Error() string { return fmt.Sprintf("%v: %s", e.Err, re
 func (e *StalePlanError) Unwrap() error { return e.Err }
 
 // RejectNewWarnings returns the findings, with a problem in place of each warning and each accepted risk that the
-// confirmed plan did not show. A scale-in and a prune do not use it: warnings never block them.
+// confirmed plan did not show. See also [change.Traits.AllowsNewWarnings].
 func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 	findings = slices.Clone(findings)
 

@@ -21,8 +21,8 @@ import (
 
 // approval is what this process may do. Only a confirmation widens it.
 type approval struct {
-	// operation is the command that was confirmed.
-	operation string
+	// operation has the traits of the command that was confirmed.
+	operation change.Traits
 	// shown has the steps of all confirmed plans. Only [ProposeAgain] leads to more than one plan.
 	shown map[shownStep]bool
 	// warnings are the warnings of the last confirmed plan.
@@ -166,7 +166,7 @@ func (r *Reconciler) storeApproval(ctx context.Context, sess *session.Session, c
 	case q == nil:
 	case q.isVerified: // the plan omits the directories of an unreachable host, so the verified spec is used instead
 		spec = q.Resumed.Spec.Clone()
-	case l.op.Name == change.OpForceRemove:
+	case q.Command.Traits().Destroys:
 		for i := range spec.Stores {
 			spec.Stores[i].ApprovedAt = sess.Now().UTC().Truncate(time.Second)
 		}

@@ -215,7 +215,7 @@ func (rep *report) summarize(err error, now records) error {
 // can arise after the plan, so the plan may not have named the flag.
 func (rep *report) addRiskHint(err, cause error) error {
 	refused, ok := errors.AsType[*change.RefusedError](cause)
-	if !ok || rep.op.Name != change.OpScaleIn {
+	if !ok || !change.TraitsOf(rep.op.Name).Drains {
 		return err
 	}
 

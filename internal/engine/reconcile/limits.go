@@ -152,9 +152,8 @@ func (p *Pass) LimitController() *limits.Controller { return p.shared.limits.con
 func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, c *Confirmation) {
 	plan := c.Plan
 	startsRunner := r.shared.config.Limits == ReconcilesLimits && !r.IsApproved()
-	isAboutLimits := plan.Command == change.OpResume // the notes would repeat the plan
 
-	if !startsRunner || isAboutLimits || sess.Snap == nil || plan.Err() != nil {
+	if !startsRunner || change.TraitsOf(plan.Command).ShowsLimits || sess.Snap == nil || plan.Err() != nil {
 		return
 	}
 

@@ -66,7 +66,7 @@ func (l *clusterLock) isUrgent() bool {
 		return true
 	}
 
-	return l.operation == change.OpScaleIn && l.pass.Stores.AreDead(l.pass.Session.Snap)
+	return change.TraitsOf(l.operation).Drains && l.pass.Stores.AreDead(l.pass.Session.Snap)
 }
 
 // acquire takes the lock. If the lock is held already, it returns an error if the lock was lost.

@@ -9,7 +9,6 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
-	"ebb/internal/plan/change"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -97,8 +96,8 @@ func (a advisor) refusalOf(d job.StoreDecision) *refusalError {
 // isOverrideFutile reports whether a protected store would still be refused after an override: it is not ready for a
 // prune, or a rebuild has given its node to a new store.
 func (a advisor) isOverrideFutile(d job.StoreDecision) bool {
-	jobs := a.request.Jobs
-	isTooEarly := a.request.Command.Operation == change.OpPrune && !jobs.Stores[d.Entry.ID].Gone()
+	jobs, traits := a.request.Jobs, a.request.Command.Traits()
+	isTooEarly := traits.TearsDown && !traits.Drains && !jobs.Stores[d.Entry.ID].Gone()
 
 	return isTooEarly || slices.ContainsFunc(d.Blockers, job.Protection.IsRebuild) && jobs.HasSuccessor(&d.Entry)
 }
@@ -233,7 +232,7 @@ func (a advisor) describeDecision(q *JobRequest) (findings []finding.Finding) {
 
 // findFileProtections returns the protections that keep more of a store's files than the command line has asked for.
 func (q *JobRequest) findFileProtections(store, asked *job.StoreSpec) job.Protections {
-	if store.Target != job.Removed || q.Command.Operation == change.OpForceRemove {
+	if store.Target != job.Removed || !q.Command.Traits().TearsDown {
 		return nil
 	}
 

@@ -59,7 +59,7 @@ func (r *Reconciler) NewJobRequest(ctx context.Context, jobs *Jobs, selected Sel
 		Operation: selected.Operation,
 		Overrides: r.shared.config.Overrides,
 		OneByOne:  selected.OneByOne,
-		IsRepair:  selected.Operation == change.OpScaleIn && r.namesOnlyDeadStores(names, selected.Nodes),
+		IsRepair:  change.TraitsOf(selected.Operation).Drains && r.namesOnlyDeadStores(names, selected.Nodes),
 	}}
 	records := jobs.Records
 

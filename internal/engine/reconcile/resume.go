@@ -7,7 +7,6 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
-	"ebb/internal/plan/change"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -42,14 +41,14 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 	q.Command = job.Command{Operation: j.Command, OneByOne: j.Spec.OneByOne}
 
 	hasOnlyDeadStores := len(nodes) == len(j.Spec.Stores) && newStores(nodes).AreDead(r.session.Snap)
-	q.Command.IsRepair = j.Command == change.OpScaleIn && hasOnlyDeadStores
+	q.Command.IsRepair = j.Traits().Drains && hasOnlyDeadStores
 
 	for _, s := range lists.Without(j.Spec.Stores, func(s job.StoreSpec) bool { return jobs.isFinished(j, &s) }) {
 		entry := s.Ref().Spec()
 		entry.Target = rest.Spec.Target()
 		entry.KeepData = s.KeepData
 		entry.LeaveFiles = s.LeaveFiles
-		entry.Rebuild = s.Rebuild && j.Command == change.OpForceRemove
+		entry.Rebuild = s.Rebuild && j.Traits().Destroys
 		q.Command.Stores = append(q.Command.Stores, *entry)
 	}
 

@@ -43,7 +43,7 @@ const (
 
 // rules has the rule for each kind of step.
 var rules = map[change.Kind]rule{
-	change.StepSetOffline:  {covers: func(s subject) bool { return s.isScaledIn() || s.isShownBy(change.OpPDResume) }},
+	change.StepSetOffline:  {covers: func(s subject) bool { return s.isScaledIn() || s.needsNoSpec() }},
 	change.StepEvictLeader: {covers: subject.isScaledIn},
 	change.StepMarkOffline: {covers: subject.isScaledIn},
 	change.StepMoveRegion:  {covers: func(s subject) bool { return s.reaches(job.Offline) }},
@@ -58,11 +58,11 @@ var rules = map[change.Kind]rule{
 	change.StepRestoreLimit:  {covers: subject.isCancelled, isUndo: true},
 	change.StepUnmarkOffline: {covers: subject.isCancelled, isUndo: true},
 
-	change.StepSetThrottle: {covers: func(s subject) bool { return s.isShown || s.operation == change.OpCancelOffline }, lock: unlocked},
+	change.StepSetThrottle: {covers: func(s subject) bool { return s.isShown || s.operation.Cancels }, lock: unlocked},
 	change.StepSetSpeed:    {covers: isShown, lock: unlocked},
 
 	change.StepFence: {
-		covers:       func(s subject) bool { return s.isShownBy(change.OpFence) || s.isForceRemoved() },
+		covers:       func(s subject) bool { return s.needsNoSpec() || s.isForceRemoved() },
 		lock:         lockedChecks,
 		needsSilence: true,
 	},
@@ -146,8 +146,8 @@ type shownStep struct {
 // subject is a step for one store, with all that is approved for that store.
 type subject struct {
 	step *change.Step
-	// operation is the command that was approved.
-	operation string
+	// operation has the traits of the command that was approved.
+	operation change.Traits
 	spec      *job.Spec
 	// entry is the store's entry in spec, or nil.
 	entry *job.StoreSpec
@@ -159,7 +159,7 @@ type subject struct {
 
 func isShown(s subject) bool { return s.isShown }
 
-func (s subject) isShownBy(operation string) bool { return s.operation == operation && s.isShown }
+func (s subject) needsNoSpec() bool { return s.isShown && s.operation.StepWithoutSpec == s.step.Kind }
 
 // reaches reports whether the spec approves taking the store to a phase.
 func (s subject) reaches(phase job.Phase) bool {
@@ -170,30 +170,27 @@ func (s subject) anyReaches(phase job.Phase) bool {
 	return slices.ContainsFunc(s.spec.Stores, func(entry job.StoreSpec) bool { return !entry.IsCancelled() && entry.Target.HasReached(phase) })
 }
 
-func (s subject) isScaledIn() bool { return s.operation == change.OpScaleIn && s.reaches(job.Offline) }
+func (s subject) isScaledIn() bool { return s.operation.Drains && s.reaches(job.Offline) }
 
 // isCancelled covers all steps of a cancellation. They need not have been shown, because cancel-offline plans again
 // once it holds the lock.
-func (s subject) isCancelled() bool { return s.operation == change.OpCancelOffline && s.isNamed }
+func (s subject) isCancelled() bool { return s.operation.Cancels && s.isNamed }
 
 func (s subject) isForceRemoved() bool {
-	return s.isShownBy(change.OpForceRemove) && s.reaches(job.Removed)
+	return s.operation.Destroys && s.isShown && s.reaches(job.Removed)
 }
 
 func (s subject) removesNode() bool { return s.reaches(job.Removed) && !s.entry.Rebuild }
 
 func (s subject) isRebuilt() bool {
-	return s.operation == change.OpForceRemove && s.reaches(job.Removed) && s.entry.Rebuild
+	return s.operation.Destroys && s.reaches(job.Removed) && s.entry.Rebuild
 }
 
 func (s subject) movesPath() bool {
 	return s.isRebuilt() && s.isShown && !s.entry.LeaveFiles && s.entry.CoversPath(s.step.Host, s.step.Path)
 }
 
-func (s subject) isPruned() bool {
-	hasTeardown := s.operation == change.OpScaleIn || s.operation == change.OpPrune
-	return hasTeardown && s.removesNode()
-}
+func (s subject) isPruned() bool { return s.operation.TearsDown && s.removesNode() }
 
 func (s subject) mayRenamePath() bool {
 	if !s.isPruned() || s.entry.LeaveFiles || s.spec.Cleanup == job.CleanupNever {
@@ -207,7 +204,7 @@ func (s subject) mayDeletePath() bool { return s.mayRenamePath() && !s.entry.Kee
 
 // addShown records the steps and the warnings of a confirmed plan.
 func (a *approval) addShown(plan *change.Plan) {
-	a.operation = plan.Command
+	a.operation = change.TraitsOf(plan.Command)
 	a.warnings = warningsOf(plan)
 
 	if a.shown == nil {

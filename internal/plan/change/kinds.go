@@ -15,6 +15,39 @@ const (
 	OpPDResume      = "pd resume"
 )
 
+// Traits are the properties in which the engine treats operations differently. A job and a plan store only the name of
+// their operation, and [TraitsOf] translates it.
+type Traits struct {
+	// Drains is set if the operation sets stores Offline, so that PD migrates their Regions. With only dead stores, that is
+	// a repair. A risk can arise after its plan, because a queued store is checked again when it starts.
+	Drains bool
+	// TearsDown is set if the operation stops Tombstone stores, and deletes their files.
+	TearsDown bool
+	// Destroys is set if the operation marks stores as destroyed. Its approval ends with their next heartbeat.
+	Destroys bool
+	// Cancels is set if the operation undoes a scale-in. A change of the topology file does not stop it.
+	Cancels bool
+	// StepWithoutSpec is a kind of step that the confirmed plan approves alone, although it needs a spec otherwise.
+	StepWithoutSpec Kind
+	// AllowsNewWarnings is set if a warning that arises after the approval is only shown, and does not refuse the change.
+	AllowsNewWarnings bool
+	// ShowsLimits is set if the plan is about ebb's store limits, so that notes on them would repeat it.
+	ShowsLimits bool
+}
+
+var traits = map[string]Traits{
+	OpScaleIn:       {Drains: true, TearsDown: true, AllowsNewWarnings: true},
+	OpPrune:         {TearsDown: true, AllowsNewWarnings: true},
+	OpForceRemove:   {Destroys: true},
+	OpCancelOffline: {Cancels: true},
+	OpFence:         {StepWithoutSpec: StepFence},
+	OpPDResume:      {StepWithoutSpec: StepSetOffline},
+	OpResume:        {ShowsLimits: true},
+}
+
+// TraitsOf returns the traits of an operation. An unknown one has none, and so may do the least.
+func TraitsOf(operation string) Traits { return traits[operation] }
+
 // Step kinds of scale-in and cancel-offline. Package reconcile has a rule for each kind in this file, and refuses
 // a step of any other kind.
 const (

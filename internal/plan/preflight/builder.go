@@ -105,7 +105,7 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 	}
 
 	for _, before := range p.Targets {
-		if text := describeChange(p.Plan.Command, before, snap.Store(before.ID)); text != "" {
+		if text := describeChange(change.TraitsOf(p.Plan.Command), before, snap.Store(before.ID)); text != "" {
 			changes = append(changes, text)
 		}
 	}
@@ -126,16 +126,16 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 }
 
 // describeChange returns the change of a target that makes an operation less safe, or "".
-func describeChange(operation string, before, now *cluster.Store) string {
+func describeChange(operation change.Traits, before, now *cluster.Store) string {
 	// The other operations repeat their checks for a store that runs.
-	needsSilence := operation != change.OpScaleIn && operation != change.OpCancelOffline
+	needsSilence := !operation.Drains && !operation.Cancels
 
 	switch {
 	case now == nil:
 		return before.String() + " is no longer in PD"
 	case now.Address != before.Address:
 		return fmt.Sprintf("store %d has address %s, was %s", now.ID, now.Address, before.Address)
-	case now.State != before.State && (now.State == cluster.Up || before.Gone() || operation == change.OpCancelOffline):
+	case now.State != before.State && (now.State == cluster.Up || before.Gone() || operation.Cancels):
 		return fmt.Sprintf("%s is %s, was %s", before, now.State, before.State)
 	case needsSilence && !now.StartTime.Equal(before.StartTime) && now.LastHeartbeat.After(before.LastHeartbeat):
 		return before.String() + " was restarted" // a store in a crash loop registers, but sends no heartbeat

@@ -36,7 +36,7 @@ func TestOnlyLessSafeChangeMakesPlanStale(t *testing.T) {
 		{change.OpForceRemove, up, crashing, ""},
 		{change.OpForceRemove, up, restarted, "was restarted"},
 	} {
-		if got := describeChange(test.operation, test.before, test.now); !strings.Contains(got, test.want) || test.want == "" && got != "" {
+		if got := describeChange(change.TraitsOf(test.operation), test.before, test.now); !strings.Contains(got, test.want) || test.want == "" && got != "" {
 			t.Errorf("case %d: describeChange(%s) = %q, want %q", i, test.operation, got, test.want)
 		}
 	}
