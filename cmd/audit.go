@@ -179,8 +179,9 @@ func (o *auditOptions) loadRecords(
 		return nil, err
 	}
 
-	err = readCluster(ctx, sess)
-	doc.Cluster.ID = o.findClusterID(env, sess)
+	opened := sess
+	sess, err = readCluster(ctx, opened)
+	doc.Cluster.ID = o.findClusterID(env, cmp.Or(sess, opened))
 
 	if err != nil {
 		return nil, err

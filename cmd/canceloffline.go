@@ -39,7 +39,7 @@ The other named stores are still cancelled.` +
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				names, err := opts.resolveNodeNames(ctx, env, r.Session())
+				names, err := opts.resolveNodeNames(ctx, env, r)
 				if err != nil {
 					return err
 				}

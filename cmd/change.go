@@ -35,10 +35,6 @@ type changeOptions struct {
 	limits reconcile.LimitsRole
 	// reporter is set by run.
 	reporter *reporter
-	// sameCommandOn is set by run, for its sessions.
-	sameCommandOn func(clusterName string) string
-	// probeBudget is set by scale-in, for its sessions.
-	probeBudget *session.ProbeBudget
 	// picker lets the user select stores if -N is missing. It is nil if the command does not require -N.
 	picker *storePicker
 	// keepsTopology is set if the command can run without editing the topology. prunes is set if it
@@ -123,40 +119,12 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 	}
 
 	o.Options = withDefaultCluster(env, o.Options, args...)
-	o.sameCommandOn = env.newSameCommandOn(c, o.Options)
+	o.SameCommandOn = env.newSameCommandOn(c, o.Options)
 	o.reporter = newReporter(env, o)
 	o.reporter.clusterName = strings.Join(args, " ")
 	o.reporter.startHook(c.Context())
 
-	login := loginOf(c)
-
-	r, err := reconcile.New(c.Context(), reconcile.Config{
-		Open: func(ctx context.Context, previous *session.Session) (*session.Session, error) {
-			sess, err := o.openForChange(ctx, env, previous != nil)
-			if sess != nil {
-				sess.SSH = login
-			}
-
-			return sess, err
-		},
-		Frontend:    o.reporter,
-		Backup:      backup.Automatic{},
-		Interactive: !o.yes,
-		Digest:      o.digest,
-		Overrides:   o.overrides,
-		SSHFlags:    login.Flags(),
-		SameCommand: func(nodes []string, options ...advice.Option) string {
-			if c.Name() == change.OpForceRemove && o.ClusterID == 0 { // its --yes requires the ID
-				options = append([]advice.Option{advice.ClusterID(env.PinnedClusterID.Load())}, options...)
-			}
-
-			return env.commandWithApproval(nodes, options)
-		},
-		DryRun:      o.dryRun,
-		Limits:      o.limits,
-		Reason:      o.reason,
-		DetachAfter: env.DetachAfter,
-	})
+	r, err := o.newReconciler(c, env)
 	if err != nil {
 		err = o.reporter.finish(err, false)
 		o.reporter.closeHook(c.Context(), err, false)
@@ -184,20 +152,42 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 	return err
 }
 
-// openForChange reads the topology and PD. It is safe for concurrent use.
-func (o *changeOptions) openForChange(ctx context.Context, env *Env, reopened bool) (*session.Session, error) {
+func (o *changeOptions) newReconciler(c *cobra.Command, env *Env) (*reconcile.Reconciler, error) {
 	sess, err := env.openSession(o.Options)
 	if err != nil {
 		return nil, err
 	}
 
-	sess.SameCommandOn = o.sameCommandOn
-	sess.ProbeBudget = o.probeBudget
-
 	if sess.File == nil && o.prunes {
 		return nil, newPruneTopologyError()
 	}
 
+	return reconcile.New(c.Context(), sess, reconcile.Config{
+		Read: func(ctx context.Context, sess *session.Session) (*session.Session, error) {
+			env.lastSession.Store(sess)
+			return o.readForChange(ctx, sess)
+		},
+		Frontend:    o.reporter,
+		Backup:      backup.Automatic{},
+		Interactive: !o.yes,
+		Digest:      o.digest,
+		Overrides:   o.overrides,
+		SameCommand: func(nodes []string, options ...advice.Option) string {
+			if c.Name() == change.OpForceRemove && o.ClusterID == 0 { // its --yes requires the ID
+				options = append([]advice.Option{advice.ClusterID(sess.ClusterID())}, options...)
+			}
+
+			return env.commandWithApproval(nodes, options)
+		},
+		DryRun:      o.dryRun,
+		Limits:      o.limits,
+		Reason:      o.reason,
+		DetachAfter: env.DetachAfter,
+	})
+}
+
+// readForChange returns the session with a snapshot, if the command needs one. It is safe for concurrent use.
+func (o *changeOptions) readForChange(ctx context.Context, sess *session.Session) (*session.Session, error) {
 	if sess.File != nil && !o.keepsTopology {
 		if err := sess.File.CheckScaleOut(); err != nil { // tiup itself refuses most changes during a scale-out
 			return nil, err
@@ -208,29 +198,22 @@ func (o *changeOptions) openForChange(ctx context.Context, env *Env, reopened bo
 		return sess, nil
 	}
 
-	sess.Reopened = reopened
-
-	if err := readCluster(ctx, sess); err != nil {
-		sess.PD.Close()
-		return nil, err
-	}
-
-	return sess, nil
+	return readCluster(ctx, sess)
 }
 
 // resolveNodeNames returns the values of -N. If there are none, it prompts for a selection of the eligible
 // stores.
-func (o *changeOptions) resolveNodeNames(ctx context.Context, env *Env, sess *session.Session) ([]string, error) {
+func (o *changeOptions) resolveNodeNames(ctx context.Context, env *Env, r *reconcile.Reconciler) ([]string, error) {
 	if len(o.nodes) > 0 {
 		return o.nodes, nil
 	}
 
-	eligible := sess.FilterNodes(o.picker.isEligible)
+	eligible := r.Session().FilterNodes(o.picker.isEligible)
 	if len(eligible) == 0 {
-		return nil, o.picker.emptyError(env, sess)
+		return nil, o.picker.emptyError(env, r.Session())
 	}
 
-	return pickNodes(ctx, env, sess, o.picker.question, eligible)
+	return pickNodes(ctx, env, r, o.picker.question, eligible)
 }
 
 // waitOptions are the flags of every command that waits for PD.
@@ -244,6 +227,6 @@ func (w *waitOptions) register(c *cobra.Command) {
 	c.Flags().DurationVar(&w.interval, "interval", 2*time.Second, "poll PD every `DURATION`")
 }
 
-func (w *waitOptions) runtime(ssh *session.SSHOptions) scalein.Runtime {
-	return scalein.Runtime{Timeout: w.timeout, Interval: w.interval, SSH: ssh}
+func (w *waitOptions) runtime() scalein.Runtime {
+	return scalein.Runtime{Timeout: w.timeout, Interval: w.interval}
 }

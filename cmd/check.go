@@ -102,14 +102,10 @@ second question, and the exit status reflects that one.` +
 				return failure.InvalidInput.New("--lost requires -N or --zone", "select the stores whose loss you want to check")
 			}
 
-			sess, err := opts.open(env, args)
+			opts.ShowsDiagnosis = !opts.lost
+
+			sess, err := opts.read(c.Context(), env, args)
 			if err != nil {
-				return err
-			}
-
-			sess.ShowsDiagnosis = !opts.lost
-
-			if err := readCluster(c.Context(), sess); err != nil {
 				return err
 			}
 

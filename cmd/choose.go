@@ -9,6 +9,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -65,11 +66,11 @@ func newSilentStorePicker(verb string) *storePicker {
 // pickNodes prompts for a selection of nodes and returns their store IDs. It refreshes the session
 // afterwards, because the prompt can stay open for a long time.
 func pickNodes(
-	ctx context.Context, env *Env, sess *session.Session, question string, nodes []topology.Node,
+	ctx context.Context, env *Env, r *reconcile.Reconciler, question string, nodes []topology.Node,
 ) (names []string, err error) {
 	chosen := []int{0}
 	if len(nodes) > 1 {
-		chosen, err = env.Prompter.Choose(ctx, question, formatNodeOptions(nodes, sess.Snap))
+		chosen, err = env.Prompter.Choose(ctx, question, formatNodeOptions(nodes, r.Session().Snap))
 	}
 
 	switch {
@@ -90,7 +91,7 @@ func pickNodes(
 	env.chosenStores = strings.Join(names, ",") // IDs, because an address can be reused
 	fmt.Fprintf(env.Streams.Err, "selected: -N %s\n", ui.Clean(strings.Join(shown, ",")))
 
-	return names, sess.Refresh(ctx)
+	return names, r.Refresh(ctx)
 }
 
 // emptyError returns the result of a command that has no eligible store.

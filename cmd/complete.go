@@ -109,6 +109,7 @@ const completionTimeout = 900 * time.Millisecond
 // falls back to the names in the topology.
 func completeNodes(env *Env, c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 	where := clusterOptions{session.Options{PDTimeout: completionTimeout}}
+	where.SkipClusterCheck = true
 	where.TopologyPath, _ = c.Flags().GetString("topology")
 	where.PDEndpoints, _ = c.Flags().GetStringSlice("pd")
 
@@ -117,7 +118,6 @@ func completeNodes(env *Env, c *cobra.Command, args []string, typed string) ([]s
 		return nil, noFiles
 	}
 
-	sess.SkipClusterCheck = true
 	defer sess.PD.Close()
 
 	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)

@@ -25,7 +25,6 @@ import (
 type diagnoseOptions struct {
 	selection
 	outputOptions
-	session.SSHOptions
 	region         uint64
 	sampleInterval time.Duration
 	bundle, from   string
@@ -98,7 +97,7 @@ or label values. --redact=false keeps them, for use within your own team.
 
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
-	registerSSHFlags(c, &opts.SSHOptions)
+	registerSSHFlags(c, &opts.SSH)
 	f := c.Flags()
 	f.Uint64Var(&opts.region, "region", 0, "diagnose only the Region with this `ID`")
 	f.DurationVar(&opts.sampleInterval, "for", 0,
@@ -182,6 +181,8 @@ func (o *diagnoseOptions) loadEvidence(
 		return evidence.ReadBundle(o.from)
 	}
 
+	o.ShowsDiagnosis = true
+
 	sess, err := o.open(env, args)
 	if err != nil {
 		return nil, err
@@ -193,26 +194,26 @@ func (o *diagnoseOptions) loadEvidence(
 // observeCluster collects the evidence from PD and from the probes, which run concurrently.
 func (o *diagnoseOptions) observeCluster(ctx context.Context, env *Env, sess *session.Session) (*diagnose.Evidence, error) {
 	sess.WarnScaleOut()
-	sess.SSH, sess.ShowsDiagnosis = o.SSHOptions, true
 
 	stop := o.startPreliminary(ctx, env)
 	defer stop()
 
-	if err := sess.RefreshWithoutDelay(ctx); err != nil {
+	sess, err := sess.ReadWithoutDelay(ctx)
+	if err != nil {
 		return nil, err
 	}
 
 	probed := make(chan probe.PDStatus, 1)
-	go func(snap *cluster.Snapshot) { probed <- probe.PDMembers(ctx, sess, snap) }(sess.Snap)
+	go func() { probed <- probe.PDMembers(ctx, sess, sess.Snap) }()
 
 	components := make(chan *machine.Cluster, 1)
-	go func(snap *cluster.Snapshot) { components <- probe.Cluster(ctx, sess, snap, true) }(sess.Snap)
+	go func() { components <- probe.Cluster(ctx, sess, sess.Snap, true) }()
 
 	returned := make(chan map[cluster.StoreID]int, 1)
 	go func() { returned <- probe.ReturnedStores(ctx, sess) }()
 
-	unjoined, nodes := make(chan []liveness.UnjoinedNode, 1), sess.Match(sess.Snap).Nodes
-	go func() { unjoined <- probe.InspectUnjoinedNodes(ctx, sess, nodes, o.SSHOptions) }()
+	unjoined := make(chan []liveness.UnjoinedNode, 1)
+	go func() { unjoined <- probe.InspectUnjoinedNodes(ctx, sess, sess.Match(sess.Snap).Nodes) }()
 
 	opts := diagnose.CollectOptions{Stores: cluster.LeavingStores(sess.Snap), For: o.sampleInterval}
 	opts.OnPending = func(stores []cluster.StoreID, maxWait time.Duration) {
@@ -256,7 +257,7 @@ func (o *diagnoseOptions) startPreliminary(ctx context.Context, env *Env) (stop 
 		}
 
 		// The complete diagnosis meets the same errors, and reports them.
-		_ = evidence.ReportPreliminary(ctx, env.Env, o.Options, o.SSHOptions, env.Notifier.Note)
+		_ = evidence.ReportPreliminary(ctx, env.Env, o.Options, env.Notifier.Note)
 	})
 
 	return func() {

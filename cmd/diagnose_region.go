@@ -43,14 +43,8 @@ func (o *diagnoseOptions) checkRegionFlags(c *cobra.Command, _ []string) error {
 
 // diagnoseRegion explains why the Region of --region is still on a store.
 func (o *diagnoseOptions) diagnoseRegion(ctx context.Context, env *Env, args []string) error {
-	sess, err := o.open(env, args)
+	sess, err := o.read(ctx, env, args)
 	if err != nil {
-		return err
-	}
-
-	sess.SSH = o.SSHOptions
-
-	if err := readCluster(ctx, sess); err != nil {
 		return err
 	}
 

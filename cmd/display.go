@@ -86,7 +86,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 
 	sess.WarnScaleOut()
 
-	inv, pdErr := display.Collect(ctx, sess)
+	inv, sess, pdErr := display.Collect(ctx, sess)
 	if inv.Snapshot == nil && sess.Topology == nil {
 		return pdErr
 	}

@@ -50,7 +50,7 @@ type Env struct {
 	notifier *notifier
 	// printedOnce has, as keys, the lines of progress that are not repeated.
 	printedOnce *sync.Map
-	// lastSession is the session that the command opened last.
+	// lastSession has the connection of the command, and the topology that it loaded last.
 	lastSession *atomic.Pointer[session.Session]
 	// DetachAfter is passed to the reconciler.
 	DetachAfter time.Duration
@@ -118,10 +118,6 @@ func (e *Env) resetForCommand() {
 	e.Log, e.commandLog, e.logPath = slog.New(slog.DiscardHandler), nil, ""
 	e.resumeArgs = nil
 	e.printedOnce = new(sync.Map)
-	e.PinnedClusterID = new(atomic.Uint64)
-	e.PDClockOffset = new(pdclient.ClockOffset)
-	e.PDAddresses = new(pdclient.Addresses)
-	e.ReportedKeys = new(sync.Map)
 	e.OnSlowPD = e.slowPD.newCallback(e)
 	e.notifier = &notifier{env: e}
 	e.Notifier = e.notifier
@@ -151,7 +147,7 @@ func (e *Env) runE(verb func(context.Context, *Env, []string) error) func(*cobra
 	return func(c *cobra.Command, args []string) error { return verb(c.Context(), e, args) }
 }
 
-// openSession opens a session and remembers it for explainUnreachablePD. It is safe for concurrent use.
+// openSession opens a session and remembers it for the messages about its cluster.
 func (e *Env) openSession(opts session.Options) (*session.Session, error) {
 	sess, err := session.Open(e.Env, opts)
 	if err != nil {
@@ -218,7 +214,7 @@ func (e *Env) commandWithApproval(nodes []string, options []advice.Option) strin
 	return program + " " + strings.Join(lists.Map(replaceFlags(args, nil, "-N", strings.Join(nodes, ",")), quoteArg), " ")
 }
 
-// newSameCommandOn returns a function for [session.Session.SameCommandOn]. The flags for PD come from opts, because
+// newSameCommandOn returns a function for [session.Usage.SameCommandOn]. The flags for PD come from opts, because
 // a line of ebb shell that names a cluster does not inherit them.
 func (e *Env) newSameCommandOn(c *cobra.Command, opts session.Options) func(clusterName string) string {
 	flags := listFlags(c, e.Args, "topology", "pd", "pd-proxy", "cacert", "cert", "key", "yes", "dry-run", "digest")

@@ -109,11 +109,11 @@ func (e *Env) printJSONMessage(document any) {
 
 // clusterID returns the ID of the cluster that the command has opened, or 0 if there is none.
 func (e *Env) clusterID() uint64 {
-	if e.PinnedClusterID == nil { // no command has started
+	if e.lastSession == nil || e.lastSession.Load() == nil {
 		return 0
 	}
 
-	return e.PinnedClusterID.Load()
+	return e.lastSession.Load().ClusterID()
 }
 
 // notifyPrinted calls e.Printed, if it is set.

@@ -11,13 +11,11 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/operation/fence"
-	"ebb/internal/session"
 )
 
 // fenceOptions are the flags of the commands that fence stores.
 type fenceOptions struct {
 	changeOptions
-	session.SSHOptions
 	hook        string
 	hookTimeout time.Duration
 	window      time.Duration
@@ -67,7 +65,7 @@ the hook, the results, and how to undo the fencing, see ebb help fencing.` +
 
 func (o *fenceOptions) register(c *cobra.Command) {
 	o.changeOptions.register(c)
-	registerSSHFlags(c, &o.SSHOptions)
+	registerSSHFlags(c, &o.SSH)
 	o.registerHook(c)
 }
 
@@ -101,7 +99,6 @@ func (o *fenceOptions) options(names []string) fence.Options {
 		Names:    names,
 		Hook:     fence.Hook{Program: o.hook, Timeout: o.hookTimeout},
 		Window:   o.window,
-		SSH:      &o.SSHOptions,
 		Reporter: o.reporter,
 	}
 }
@@ -115,7 +112,7 @@ func (o *fenceOptions) run(
 	}
 
 	return o.changeOptions.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-		names, err := o.resolveNodeNames(ctx, env, r.Session())
+		names, err := o.resolveNodeNames(ctx, env, r)
 		if err != nil {
 			return err
 		}

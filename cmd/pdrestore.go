@@ -6,13 +6,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/pd/recovery"
-	"ebb/internal/session"
 )
 
 // pdRestoreOptions are the flags of ebb pd restore.
 type pdRestoreOptions struct {
 	changeOptions
-	session.SSHOptions
 	dir, file  string
 	until      string
 	portOffset int
@@ -59,7 +57,7 @@ To resume an interrupted restore, run the same command again.` +
 
 	opts.registerCluster(c)
 	opts.registerConfirm(c)
-	registerSSHFlags(c, &opts.SSHOptions)
+	registerSSHFlags(c, &opts.SSH)
 	registerDir(c, &opts.dir)
 	registerRisks(c, &opts.risks)
 	registerVerbose(c, &opts.verbose, "also list the checks that passed, and all later changes")
@@ -77,14 +75,14 @@ func (o *pdRestoreOptions) restore(ctx context.Context, env *Env, args []string)
 		return err
 	}
 
+	o.SkipClusterCheck = true
+
 	sess, err := o.open(env, args)
 	if err != nil {
 		return err
 	}
 
 	err = recovery.Restore(ctx, sess, o.reporter, recovery.RestoreOptions{
-		Cluster:     o.Options,
-		SSH:         &o.SSHOptions,
 		File:        o.file,
 		Dir:         o.dir,
 		Until:       o.until,

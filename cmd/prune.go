@@ -10,12 +10,10 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/operation/prune"
-	"ebb/internal/session"
 )
 
 type pruneOptions struct {
 	changeOptions
-	session.SSHOptions
 	teardown teardownFlags
 }
 
@@ -89,7 +87,7 @@ host or its disk is dead. ebb then stops and disables the service if it can.
 	opts.registerDigest(c)
 	opts.registerOverride(c)
 	opts.registerNotify(c)
-	registerSSHFlags(c, &opts.SSHOptions)
+	registerSSHFlags(c, &opts.SSH)
 	opts.teardown.register(c)
 
 	return c
@@ -137,7 +135,6 @@ func (f *teardownFlags) parse(nodes []string) (prune.Options, error) {
 
 func (o *pruneOptions) prune(ctx context.Context, env *Env, r *reconcile.Reconciler, opts prune.Options) error {
 	opts.Names = o.nodes
-	opts.SSH = &o.SSHOptions
 
 	if len(o.nodes) == 0 && !o.dryRun && o.canPickStores(env) {
 		candidates, err := prune.Candidates(ctx, r.Session())
@@ -146,7 +143,7 @@ func (o *pruneOptions) prune(ctx context.Context, env *Env, r *reconcile.Reconci
 		}
 
 		if len(candidates) > 0 {
-			if opts.Names, err = pickNodes(ctx, env, r.Session(), "Which nodes do you want to prune?", candidates); err != nil {
+			if opts.Names, err = pickNodes(ctx, env, r, "Which nodes do you want to prune?", candidates); err != nil {
 				return err
 			}
 		}

@@ -408,13 +408,12 @@ func (r *reporter) recountReplicas(ctx context.Context, sess *session.Session) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recountTimeout)
 	defer cancel()
 
-	sess.IsHurried = true // the command has ended
-
-	snap, err := sess.SnapshotForDisplay(ctx)
+	sess, err := sess.ForDisplay().ReadOnce(ctx)
 	if err != nil {
 		return
 	}
 
+	snap := sess.Snap
 	count := diagnose.CountReplicas(ctx, sess.PD, snap)
 
 	switch mayHang := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }); {

@@ -68,7 +68,7 @@ A job does not store programs (such as --notify) or SSH flags. Pass them again.`
 	opts.waitOptions.register(c)
 	opts.registerDigest(c)
 	opts.registerNotify(c)
-	registerSSHFlags(c, &opts.SSHOptions)
+	registerSSHFlags(c, &opts.SSH)
 	opts.registerHook(c)
 	c.Flags().StringVar(&opts.jobID, "job", "", "resume the job with this `ID`")
 
@@ -93,10 +93,10 @@ func (o *resumeOptions) runJob(ctx context.Context, r *reconcile.Reconciler, req
 		return newPruneTopologyError()
 
 	case j.Command == change.OpPrune:
-		return prune.Resume(ctx, r, request, &o.SSHOptions)
+		return prune.Resume(ctx, r, request)
 
 	case j.Command == change.OpScaleIn:
-		return scalein.Resume(ctx, r, request, o.runtime(&o.SSHOptions))
+		return scalein.Resume(ctx, r, request, o.runtime())
 
 	default:
 		return failure.Refused.Wrap(fmt.Errorf("resume job %s: unknown operation %s", j.ID, j.Command),

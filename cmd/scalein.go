@@ -12,13 +12,11 @@ import (
 	"ebb/internal/operation/prune"
 	"ebb/internal/operation/scalein"
 	"ebb/internal/operation/throttle"
-	"ebb/internal/session"
 )
 
 type scaleInOptions struct {
 	changeOptions
 	waitOptions
-	ssh           session.SSHOptions
 	prune         bool
 	oneByOne      bool
 	evictLeader   bool
@@ -81,7 +79,7 @@ is safe; to resume, run the same command again. See also ebb help unattended
 				return err
 			}
 
-			opts.probeBudget = &session.ProbeBudget{Names: opts.nodes}
+			opts.ScaleInNames = opts.nodes
 
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
 				return opts.scaleIn(ctx, env, r)
@@ -102,15 +100,13 @@ is safe; to resume, run the same command again. See also ebb help unattended
 	opts.pace.register(c)
 	opts.teardownFlags.register(c)
 	registerRisks(c, &opts.risks)
-	registerSSHFlags(c, &opts.ssh)
+	registerSSHFlags(c, &opts.SSH)
 
 	return c
 }
 
 func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Reconciler) error {
-	sess := r.Session()
-
-	names, err := o.resolveNodeNames(ctx, env, sess)
+	names, err := o.resolveNodeNames(ctx, env, r)
 	if err != nil {
 		return err
 	}
@@ -125,7 +121,7 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Rec
 		Schedule:    o.schedule,
 		ToNames:     o.to,
 		Risks:       o.risks,
-		Runtime:     o.runtime(&o.ssh),
+		Runtime:     o.runtime(),
 	}
 
 	if o.prune {

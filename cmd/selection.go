@@ -64,7 +64,7 @@ func withDefaultCluster(env *Env, s session.Options, args ...string) session.Opt
 
 	if usual := env.ShellCluster; usual.IsNamed() {
 		usual.TLS, usual.ClusterID = cmp.Or(s.TLS, usual.TLS), cmp.Or(s.ClusterID, usual.ClusterID)
-		usual.UseProxy, usual.Mutating = s.UseProxy || usual.UseProxy, s.Mutating
+		usual.UseProxy, usual.Usage = s.UseProxy || usual.UseProxy, s.Usage
 		if s.PDTimeout != session.DefaultPDTimeout {
 			usual.PDTimeout = s.PDTimeout
 		}
@@ -109,21 +109,23 @@ func (s *clusterOptions) read(ctx context.Context, env *Env, args []string) (*se
 		return nil, err
 	}
 
-	return sess, readCluster(ctx, sess)
+	return readCluster(ctx, sess)
 }
 
-// readCluster refreshes the snapshot and warns of a running scale-out, of removed stores that are running again, and
-// of a truncated topology file.
-func readCluster(ctx context.Context, sess *session.Session) error {
+// readCluster returns the session with a snapshot. It warns of a running scale-out, of removed stores that are running
+// again, and of a truncated topology file.
+func readCluster(ctx context.Context, sess *session.Session) (*session.Session, error) {
 	sess.WarnScaleOut()
 
-	err := sess.Refresh(ctx)
-	if err == nil {
-		probe.WarnReturnedStores(ctx, sess)
-		sess.WarnTruncatedTopology()
+	sess, err := sess.Read(ctx)
+	if err != nil {
+		return nil, err
 	}
 
-	return err
+	probe.WarnReturnedStores(ctx, sess)
+	sess.WarnTruncatedTopology()
+
+	return sess, nil
 }
 
 // collectEvidence collects evidence on the stores of -N. Without -N it uses the stores of opts.

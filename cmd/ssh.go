@@ -46,20 +46,6 @@ func registerSSHFlags(c *cobra.Command, s *session.SSHOptions) {
 	setFlagGroup(f, sshFlags, "ssh", "ssh-user", "identity-file", "known-hosts", "ssh-timeout")
 }
 
-// loginOf returns the login that the flags of a command select, without prompts. It returns the zero value for a
-// command without such flags.
-func loginOf(c *cobra.Command) session.SSHOptions {
-	f := c.Flags()
-	sshType, _ := f.GetString("ssh")
-
-	opts := session.SSHOptions{Type: topology.SSHType(sshType)}
-	opts.User, _ = f.GetString("ssh-user")
-	opts.IdentityFiles, _ = f.GetStringSlice("identity-file")
-	opts.KnownHostsFiles, _ = f.GetStringSlice("known-hosts")
-
-	return opts
-}
-
 // sshDialer is a session.Dialer over SSH.
 type sshDialer struct {
 	*sshexec.Pool

@@ -100,7 +100,7 @@ func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
 
 	if speed != job.DefaultSpeed {
 		return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-			return scalein.SpeedUp(ctx, r, scalein.Options{Names: o.nodes, Speed: speed, Schedule: schedule, Risks: o.risks, Runtime: o.runtime(nil)})
+			return scalein.SpeedUp(ctx, r, scalein.Options{Names: o.nodes, Speed: speed, Schedule: schedule, Risks: o.risks, Runtime: o.runtime()})
 		})
 	}
 
@@ -108,7 +108,7 @@ func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
 
 	if schedule.IsRestrictive() {
 		return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-			return scalein.SlowDown(ctx, r, opts, o.runtime(nil))
+			return scalein.SlowDown(ctx, r, opts, o.runtime())
 		})
 	}
 

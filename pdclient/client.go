@@ -45,9 +45,6 @@ type Config struct {
 	// https if TLS is configured, else http; without a port it is 2379. They are tried
 	// before the URLs that PD advertises.
 	Endpoints []string
-	// Addresses receives the URLs that PD advertises. Clients of the same cluster can share it. If it is
-	// nil, the client has its own list.
-	Addresses *Addresses
 	// RefreshEndpoints, if set, returns the current endpoints, in the form of Endpoints. It is called from
 	// any goroutine when no known server reports a leader. An endpoint is used only if it responds with
 	// the ID of the pinned cluster.
@@ -79,9 +76,6 @@ type Config struct {
 	// Now returns the local time, which [Client.Now] corrects. It is called from any goroutine. The default is
 	// [time.Now].
 	Now func() time.Time
-	// ClockOffset, if set, is shared with other clients, so that a new client knows PD's clock before its
-	// first response.
-	ClockOffset *ClockOffset
 	// Sleep waits between retries. The default is [Sleep].
 	Sleep func(context.Context, time.Duration) error
 	// Logger receives a record for each request; nil discards them. A request that changes the cluster
@@ -107,7 +101,12 @@ type Client struct {
 	// discoveryLock serializes leader discovery. The wait for it can be canceled.
 	discoveryLock *semaphore.Weighted
 
-	mu        sync.Mutex
+	// mu guards the fields below.
+	mu sync.Mutex
+	// members are the URLs that PD has advertised. None is ever removed: the member list of a PD that has lost its quorum
+	// can be outdated.
+	members   []string
+	clock     clockOffset
 	failedAt  map[string]time.Time // when each server last failed to respond
 	target    string               // the server for the next request, "" when it must be found
 	foundAt   time.Time
@@ -132,7 +131,6 @@ func New(config Config) (*Client, error) {
 	}
 
 	config.Timeout = cmp.Or(max(config.Timeout, 0), 30*time.Second)
-	config.Addresses = cmp.Or(config.Addresses, new(Addresses))
 
 	if config.Dial == nil {
 		config.Dial = new(net.Dialer).DialContext
@@ -144,10 +142,6 @@ func New(config Config) (*Client, error) {
 
 	if config.Now == nil {
 		config.Now = time.Now
-	}
-
-	if config.ClockOffset == nil {
-		config.ClockOffset = new(ClockOffset)
 	}
 
 	if config.Slow == nil {

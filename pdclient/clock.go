@@ -1,18 +1,15 @@
 package pdclient
 
 import (
-	"sync"
 	"time"
 )
 
-// clockTolerance is how far a Date header may contradict a [ClockOffset] without changing it. The header
+// clockTolerance is how far a Date header may contradict a clockOffset without changing it. The header
 // has a resolution of one second, so following every response would make the time jitter.
 const clockTolerance = 1500 * time.Millisecond
 
-// A ClockOffset is how far PD's clock is ahead of the local one. Clients of the same cluster can share
-// one. The zero value means that no response has been seen. It is safe for concurrent use.
-type ClockOffset struct {
-	mu         sync.Mutex
+// A clockOffset is how far PD's clock is ahead of the local one. The zero value means that no response has been seen.
+type clockOffset struct {
 	value      time.Duration
 	isObserved bool
 }
@@ -20,10 +17,7 @@ type ClockOffset struct {
 // observe updates the offset from the Date header of a response. sent and received are the local times
 // of the request and of the response. A follower only provides the first value, because the clocks of the
 // members can differ.
-func (o *ClockOffset) observe(date, sent, received time.Time, isLeader bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-
+func (o *clockOffset) observe(date, sent, received time.Time, isLeader bool) {
 	if date.IsZero() || o.isObserved && !isLeader {
 		return
 	}
@@ -51,19 +45,18 @@ func (c *Client) Now() time.Time { return c.config.Now().Round(0).Add(c.ClockLea
 
 // ClockLead returns how far [Client.Now] is ahead of the local time. It is negative if PD's clock is behind.
 func (c *Client) ClockLead() time.Duration {
-	offset := c.config.ClockOffset
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
-	offset.mu.Lock()
-	defer offset.mu.Unlock()
-
-	return offset.value
+	return c.clock.value
 }
 
 // observeClock records the Date header of a response that has just arrived from base.
 func (c *Client) observeClock(base string, date, sent time.Time) {
-	c.mu.Lock()
-	isLeader := base == c.target
-	c.mu.Unlock()
+	received := c.config.Now()
 
-	c.config.ClockOffset.observe(date, sent, c.config.Now(), isLeader)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.clock.observe(date, sent, received, base == c.target)
 }

@@ -13,7 +13,7 @@ func TestNowFollowsPD(t *testing.T) {
 	pd.StopClock()
 
 	local := pd.Now().Truncate(time.Second)
-	config := Config{Endpoints: pd.URLs(), Now: func() time.Time { return local }, ClockOffset: new(ClockOffset)}
+	config := Config{Endpoints: pd.URLs(), Now: func() time.Time { return local }}
 
 	c, err := New(config)
 	must(t, err)
@@ -30,8 +30,4 @@ func TestNowFollowsPD(t *testing.T) {
 		must(t, readStores(t, c))
 		checkEqual(t, c.Now().Sub(local), step.want)
 	}
-
-	reopened, err := New(config)
-	must(t, err)
-	checkEqual(t, reopened.Now(), c.Now())
 }

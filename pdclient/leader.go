@@ -86,7 +86,7 @@ func (c *Client) refreshEndpoints(ctx context.Context) bool {
 
 	for _, base := range c.usableURLs(c.config.RefreshEndpoints()) {
 		if !slices.Contains(c.candidates(), base) && c.isInCluster(ctx, base, id) {
-			c.config.Addresses.add(base)
+			c.addMemberURLs(base)
 			return true
 		}
 	}
@@ -96,10 +96,10 @@ func (c *Client) refreshEndpoints(ctx context.Context) bool {
 
 // candidates returns the endpoints and then the advertised URLs, with those that failed to respond last.
 func (c *Client) candidates() []string {
-	servers := lists.AppendNew(slices.Clone(c.endpoints), c.usableURLs(c.config.Addresses.list())...)
-
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	servers := lists.AppendNew(slices.Clone(c.endpoints), c.members...)
 
 	return slices.SortedStableFunc(slices.Values(servers), func(a, b string) int {
 		return c.failedAt[a].Compare(c.failedAt[b])
@@ -109,8 +109,15 @@ func (c *Client) candidates() []string {
 // addMembers adds the URLs that the members of the pinned cluster advertise.
 func (c *Client) addMembers(m *cluster.Members) {
 	for _, member := range m.Members {
-		c.config.Addresses.add(c.usableURLs(member.ClientURLs)...)
+		c.addMemberURLs(c.usableURLs(member.ClientURLs)...)
 	}
+}
+
+func (c *Client) addMemberURLs(urls ...string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.members = lists.AppendNew(c.members, urls...)
 }
 
 // Members returns the members and the leader of PD.

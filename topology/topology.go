@@ -280,3 +280,12 @@ func normalizeAddress(address string) string {
 
 	return strings.TrimSuffix(host, ".")
 }
+
+// WithKnownAddress returns a copy of the topology in which the instance with an ID has [Instance.KnownAs] set.
+func (t *Topology) WithKnownAddress(id, address string) *Topology {
+	linked := *t
+	linked.Instances = slices.Clone(t.Instances)
+	linked.Instance(id).KnownAs = address
+
+	return &linked
+}

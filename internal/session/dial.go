@@ -20,9 +20,9 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 // withManageHost returns a dial function that connects to a port of an instance at its manage_host, as tiup does.
 // Callers pass the address that the instance advertises. That address is tried too, because a management network
 // may admit only SSH, and a running instance must not look stopped.
-func (sess *Session) withManageHost(dial dialFunc) dialFunc {
+func (c *Conn) withManageHost(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		managed, isListening := findManagedAddress(sess.dialTopology.Load(), address)
+		managed, isListening := findManagedAddress(c.dialTopology.Load(), address)
 		if managed == "" {
 			return dial(ctx, network, address)
 		}

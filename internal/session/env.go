@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"ebb/internal/session/tiup"
@@ -16,7 +15,7 @@ import (
 // Env holds the dependencies of a session. Tests replace parts of it. All functions must be set,
 // except OnSlowPD, and must be safe for concurrent use.
 type Env struct {
-	// Now returns the local time. It is for timeouts; shared records use [Session.Now].
+	// Now returns the local time. It is for timeouts; shared records use [Conn.Now].
 	Now func() time.Time
 	// Sleep waits for d. It returns the context's error if the context ends first.
 	Sleep func(ctx context.Context, d time.Duration) error
@@ -40,18 +39,6 @@ type Env struct {
 	// Log is the log of the run, and must not be nil. A record with the attribute change=true makes the
 	// run write its log file; see package runlog. Records must not contain secrets.
 	Log *slog.Logger
-	// PinnedClusterID is shared by all sessions of one command, and must not be nil. The first session
-	// that reaches PD stores the cluster ID in it, and later sessions refuse any other cluster.
-	PinnedClusterID *atomic.Uint64
-	// PDClockOffset is shared by all sessions of one command, so that a reopened session knows PD's clock
-	// before its first request. If it is nil, each session has its own.
-	PDClockOffset *pdclient.ClockOffset
-	// PDAddresses is shared by all sessions of one command, so that each knows the PD members that any of
-	// them has seen. If it is nil, each session has its own list.
-	PDAddresses *pdclient.Addresses
-	// ReportedKeys is shared by all sessions of one command, so that a reopened session does not repeat a warning
-	// about the state storage. If it is nil, each session has its own.
-	ReportedKeys *sync.Map
 
 	// Actor ("user@host") and PID identify this process in locks and in the audit log.
 	Actor string
@@ -141,14 +128,3 @@ func (e *Env) Warnf(format string, args ...any) { e.Notifier.Warn(fmt.Sprintf(fo
 
 // Hintf formats a hint and sends it to the Notifier.
 func (e *Env) Hintf(format string, args ...any) { e.Notifier.Hint(fmt.Sprintf(format, args...)) }
-
-// pinCluster pins the command to a cluster. It fails if a concurrent session has pinned another one.
-func (e *Env) pinCluster(id uint64) error {
-	e.PinnedClusterID.CompareAndSwap(0, id)
-
-	if pinned := e.PinnedClusterID.Load(); pinned != id {
-		return fmt.Errorf("cluster ID %d, expected %d", id, pinned)
-	}
-
-	return nil
-}

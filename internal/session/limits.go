@@ -10,26 +10,26 @@ import (
 )
 
 // Limits returns the state of ebb's own store limits, which PD does not show. After an error it has Err set.
-func (sess *Session) Limits(ctx context.Context, snap *cluster.Snapshot) *limits.State {
+func (c *Conn) Limits(ctx context.Context, snap *cluster.Snapshot) *limits.State {
 	if snap.Members == nil {
-		return &limits.State{Now: sess.Now()}
+		return &limits.State{Now: c.Now()}
 	}
 
-	return limits.Read(ctx, sess.PD, sess.State, snap)
+	return limits.Read(ctx, c.PD, c.State, snap)
 }
 
 // LimitsConfig returns the dependencies of a controller of the store limits. It sends no request.
-func (sess *Session) LimitsConfig() limits.Config {
+func (c *Conn) LimitsConfig() limits.Config {
 	return limits.Config{
-		PD:   sess.PD,
-		Keys: sess.State,
+		PD:   c.PD,
+		Keys: c.State,
 		Regions: func(ctx context.Context) iter.Seq2[cluster.Region, error] {
-			return sess.PD.Regions(ctx, pdclient.RegionScan{})
+			return c.PD.Regions(ctx, pdclient.RegionScan{})
 		},
 		IsLeaderNew: func(ctx context.Context, snap *cluster.Snapshot) bool {
-			return sess.IsPDLeaderNew(ctx, snap.ClusterID(), snap.ReadAt)
+			return c.IsPDLeaderNew(ctx, snap.ClusterID(), snap.ReadAt)
 		},
-		HasSchedulingService: sess.PD.HasSchedulingService,
-		Warn:                 sess.Env.Notifier.Warn,
+		HasSchedulingService: c.PD.HasSchedulingService,
+		Warn:                 c.Env.Notifier.Warn,
 	}
 }

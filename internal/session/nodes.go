@@ -20,8 +20,8 @@ import (
 )
 
 // Match joins the instances of the topology with the stores of a snapshot.
-func (sess *Session) Match(snap *cluster.Snapshot) *topology.Match {
-	return new(topology.MatchStores(sess.Topology, snap.Stores))
+func (v *View) Match(snap *cluster.Snapshot) *topology.Match {
+	return new(topology.MatchStores(v.Topology, snap.Stores))
 }
 
 // FindNodes resolves the values of -N against the topology and Snap.
@@ -30,10 +30,10 @@ func (sess *Session) FindNodes(names []string) ([]topology.Node, error) {
 }
 
 // SelectNodes resolves the values of -N against match. Its error always carries a hint.
-func (sess *Session) SelectNodes(match *topology.Match, names []string) ([]topology.Node, error) {
+func (c *Conn) SelectNodes(match *topology.Match, names []string) ([]topology.Node, error) {
 	nodes, err := match.Select(names)
 	if err != nil && len(failure.Hints(err)) == 0 {
-		err = failure.WithHint(err, "to list the nodes and their store IDs: "+advice.Display.On(sess.ClusterArgs).String())
+		err = failure.WithHint(err, "to list the nodes and their store IDs: "+advice.Display.On(c.ClusterArgs).String())
 	}
 
 	return nodes, err
@@ -57,15 +57,15 @@ func (sess *Session) FindStores(names []string) ([]topology.Node, error) {
 
 // FilterNodes returns the nodes whose store in Snap satisfies wanted. The time passed to wanted is
 // PD's.
-func (sess *Session) FilterNodes(
+func (v *View) FilterNodes(
 	wanted func(s *cluster.Store, now time.Time) bool,
 ) []topology.Node {
-	return lists.Where(sess.Match(sess.Snap).Stores(), func(n topology.Node) bool { return wanted(n.Store, sess.Snap.ReadAt) })
+	return lists.Where(v.Match(v.Snap).Stores(), func(n topology.Node) bool { return wanted(n.Store, v.Snap.ReadAt) })
 }
 
 // LeavingNodes returns the nodes that are being scaled in.
-func (sess *Session) LeavingNodes() []topology.Node {
-	return sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.Leaving() })
+func (v *View) LeavingNodes() []topology.Node {
+	return v.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.Leaving() })
 }
 
 // PreferReplaced makes an address or a host mean the store that is still leaving it, if a new store that is Up has
@@ -92,13 +92,13 @@ func PreferReplaced(nodes []topology.Node, names []string) (preferred []topology
 
 // UnregisteredNodes returns the stores of the topology that PD does not know, except those marked
 // offline.
-func (sess *Session) UnregisteredNodes(snap *cluster.Snapshot) []topology.Node {
-	return slices.DeleteFunc(sess.Match(snap).Nodes, func(n topology.Node) bool {
+func (v *View) UnregisteredNodes(snap *cluster.Snapshot) []topology.Node {
+	return slices.DeleteFunc(v.Match(snap).Nodes, func(n topology.Node) bool {
 		return !n.Missing() || !n.Instance.Role.IsStore() || n.Instance.Offline
 	})
 }
 
-// AdviseOnUnregistered returns the ways forward for one of the [Session.UnregisteredNodes].
+// AdviseOnUnregistered returns the ways forward for one of the [View.UnregisteredNodes].
 func (sess *Session) AdviseOnUnregistered(n *topology.Node) string {
 	return fmt.Sprintf("restart %s, so that it registers with PD again: %s; if it is lost: %s",
 		n.Name(), sess.RestartAdvice(n), machine.RemoveCommand(sess.Topology.ClusterName, []string{n.Name()}, true))
@@ -123,16 +123,21 @@ func StoreIDs(nodes []topology.Node) []cluster.StoreID {
 	return lists.Map(nodes, func(n topology.Node) cluster.StoreID { return n.Store.ID })
 }
 
-// MatchAddresses links instances to stores that PD lists under another address than the topology does.
-// That happens if the topology uses a host name, the host has a new IP address, or the file is
-// outdated.
-func (sess *Session) MatchAddresses(ctx context.Context, snap *cluster.Snapshot) {
-	if sess.matchedStores == len(snap.Stores) {
-		return
+// WithSnapshot returns a copy of the session that has snap, and a topology that is matched with its stores.
+func (sess *Session) WithSnapshot(ctx context.Context, snap *cluster.Snapshot) *Session {
+	view := View{Snap: snap, Topology: sess.Topology, matchedStores: len(snap.Stores)}
+	if sess.matchedStores != view.matchedStores {
+		view.Topology = sess.matchAddresses(ctx, snap)
 	}
 
-	sess.matchedStores = len(snap.Stores)
-	match := sess.Match(snap)
+	return sess.With(view)
+}
+
+// matchAddresses returns the topology with KnownAs set for the stores that PD lists under another address.
+// That happens if the topology uses a host name, the host has a new IP address, or the file is
+// outdated.
+func (sess *Session) matchAddresses(ctx context.Context, snap *cluster.Snapshot) *topology.Topology {
+	t, match := sess.Topology, sess.Match(snap)
 
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -151,8 +156,9 @@ func (sess *Session) MatchAddresses(ctx context.Context, snap *cluster.Snapshot)
 		}
 
 		in := match.Nodes[i].Instance
-		in.KnownAs = s.Address
-		if sess.Reopened {
+		t = t.WithKnownAddress(in.ID, s.Address)
+
+		if sess.isReloaded {
 			continue
 		}
 
@@ -160,19 +166,21 @@ func (sess *Session) MatchAddresses(ctx context.Context, snap *cluster.Snapshot)
 		sess.Env.Hintf(`set "host: %s" for it on line %d of %s, so that tiup can also find the store`,
 			cluster.HostOf(s.Address), in.Line, sess.File.Path)
 	}
+
+	return t
 }
 
 // findByOtherAddress returns the only store among others that can be the instance. It returns nil if
 // there is none or more than one.
-func (sess *Session) findByOtherAddress(
+func (c *Conn) findByOtherAddress(
 	ctx context.Context, in *topology.Instance, others []topology.Node,
 ) *cluster.Store {
 	_, port, _ := net.SplitHostPort(in.StoreAddress)
-	resolve := sess.Env.NewResolver(ctx)
+	resolve := c.Env.NewResolver(ctx)
 
 	// Query the process at the topology's address for the address that it has registered.
 	advertised := sync.OnceValue(func() string {
-		config, _ := sess.Status.Config(ctx, in.StatusAddress)
+		config, _ := c.Status.Config(ctx, in.StatusAddress)
 		return config.Server.Address
 	})
 
@@ -214,8 +222,8 @@ func (sess *Session) findByOtherAddress(
 
 // addHostAliases adds the host names of the topology to the stores, because two addresses can belong
 // to one machine.
-func (sess *Session) addHostAliases(snap *cluster.Snapshot) {
-	for _, n := range sess.Match(snap).Nodes {
+func (v *View) addHostAliases(snap *cluster.Snapshot) {
+	for _, n := range v.Match(snap).Nodes {
 		if n.Store == nil {
 			continue
 		}

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"ebb/internal/session"
@@ -14,41 +13,28 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-func TestSessionsOfOneCommandShareTheClusterID(t *testing.T) {
+func TestReloadedSessionRefusesAnotherCluster(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
-	env := newEnv(t)
-
-	open := func() *session.Session {
-		sess, err := session.Open(env, session.Options{PDEndpoints: pd.URLs()})
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		return sess
-	}
-
-	first, concurrent := open(), open()
-	if _, err := first.PD.Members(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	first := mustOpen(t, newEnv(t), session.Options{PDEndpoints: pd.URLs()})
 
 	pd.Edit(func(s *pdtest.State) { s.ClusterID = 42 })
 
-	for name, sess := range map[string]*session.Session{"concurrent": concurrent, "later": open()} {
-		if _, err := sess.PD.Members(t.Context()); !errors.Is(err, pdclient.ErrOtherCluster) {
-			t.Errorf("%s session: got %v, want ErrOtherCluster", name, err)
-		}
+	reloaded, err := first.Reload()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := reloaded.PD.Members(t.Context()); !errors.Is(err, pdclient.ErrOtherCluster) {
+		t.Errorf("got %v, want ErrOtherCluster", err)
 	}
 }
 
 // newEnv returns the environment of one command.
 func newEnv(t *testing.T) session.Env {
 	return session.Env{
-		NewPD:           pdclient.New,
-		Log:             slog.New(slog.DiscardHandler),
-		PinnedClusterID: new(atomic.Uint64),
-		PDAddresses:     new(pdclient.Addresses),
-		StateDir:        t.TempDir(),
+		NewPD:    pdclient.New,
+		Log:      slog.New(slog.DiscardHandler),
+		StateDir: t.TempDir(),
 	}
 }
 
@@ -77,7 +63,12 @@ func TestSessionsOfOneCommandShareTheMembers(t *testing.T) {
 
 	pd.Advertise(1, unusedURL)
 	pd.Advertise(2, unusedURL)
-	idle, busy := mustOpen(t, env, opts), mustOpen(t, env, opts)
+	idle := mustOpen(t, env, opts)
+
+	busy, err := idle.Reload()
+	if err != nil {
+		t.Fatal(err)
+	}
 
 	pd.Advertise(1, pd.URLs()[1])
 	if _, _, err := busy.PD.Stores(t.Context()); err != nil {
@@ -90,8 +81,6 @@ func TestSessionsOfOneCommandShareTheMembers(t *testing.T) {
 	if _, err := idle.PD.Members(t.Context()); err != nil {
 		t.Errorf("a session that has not seen the new member: %v", err)
 	}
-
-	mustOpen(t, env, opts)
 }
 
 func TestSessionRefreshesTheTopologyIfNoMemberResponds(t *testing.T) {

@@ -19,10 +19,10 @@ const dialTimeout = 2 * time.Second
 const HurriedDialTimeout = 300 * time.Millisecond
 
 // ProbePort tries to connect to a TCP address, also at the manage_host of its instance. Only a refusal counts
-// as closed, because a timeout can be caused by a firewall. It is safe for concurrent use.
+// as closed, because a timeout can be caused by a firewall.
 func (sess *Session) ProbePort(ctx context.Context, address string) host.PortState {
 	timeout := dialTimeout
-	if sess.IsHurried {
+	if sess.isHurried {
 		timeout = HurriedDialTimeout
 	}
 
@@ -30,8 +30,8 @@ func (sess *Session) ProbePort(ctx context.Context, address string) host.PortSta
 }
 
 // ProbePortDirectly is like ProbePort, but ignores manage_host. It tests a network, and not an instance.
-func (sess *Session) ProbePortDirectly(ctx context.Context, address string) host.PortState {
-	return probePort(ctx, sess.Env.Dial, address, dialTimeout)
+func (c *Conn) ProbePortDirectly(ctx context.Context, address string) host.PortState {
+	return probePort(ctx, c.Env.Dial, address, dialTimeout)
 }
 
 func probePort(ctx context.Context, dial dialFunc, address string, timeout time.Duration) host.PortState {

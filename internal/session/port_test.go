@@ -22,9 +22,9 @@ func TestPortState(t *testing.T) {
 		},
 	} {
 		for _, err := range errs {
-			sess := &Session{Env: Env{Dial: func(context.Context, string, string) (net.Conn, error) {
+			sess := &Session{Conn: &Conn{Env: Env{Dial: func(context.Context, string, string) (net.Conn, error) {
 				return nil, &net.OpError{Op: "dial", Err: err}
-			}}}
+			}}}}
 
 			if got := sess.ProbePort(t.Context(), "10.0.0.4:22"); got != want {
 				t.Errorf("%v: state %d, want %d", err, got, want)

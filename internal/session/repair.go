@@ -18,11 +18,9 @@ const repairProbeTime = 5 * time.Second
 
 var errRepairProbeTime = errors.New("a scale-in of dead stores does not wait for this probe")
 
-// A ProbeBudget limits the probes of a scale-in of dead stores until they are Offline. An inconclusive probe does not
-// refuse such a scale-in, so a longer wait would only delay the repair. All sessions of a command share one budget.
-type ProbeBudget struct {
-	// Names select the stores of the scale-in.
-	Names []string
+// A probeBudget limits the probes of a scale-in of dead stores until they are Offline. An inconclusive probe does not
+// refuse such a scale-in, so a longer wait would only delay the repair.
+type probeBudget struct {
 	// spent is in nanoseconds.
 	spent atomic.Int64
 	// unresponsive has the IDs of the named stores that did not respond to their last probe, as keys.
@@ -30,7 +28,7 @@ type ProbeBudget struct {
 }
 
 // recordProbe records the result of the probe of a named store's status port.
-func (b *ProbeBudget) recordProbe(id cluster.StoreID, responds cluster.Ternary) {
+func (b *probeBudget) recordProbe(id cluster.StoreID, responds cluster.Ternary) {
 	if responds == cluster.Inconclusive {
 		b.unresponsive.Store(id, true)
 	} else {
@@ -38,19 +36,19 @@ func (b *ProbeBudget) recordProbe(id cluster.StoreID, responds cluster.Ternary) 
 	}
 }
 
-func (b *ProbeBudget) isUnresponsive(id cluster.StoreID) bool {
+func (b *probeBudget) isUnresponsive(id cluster.StoreID) bool {
 	_, found := b.unresponsive.Load(id)
 	return found
 }
 
-// LimitProbes returns the context for probes of the stores in snap. It has a deadline only while the session's
-// [ProbeBudget] applies. The caller must call done when the probes have ended.
+// LimitProbes returns the context for probes of the stores in snap. It has a deadline only while all of
+// [Usage.ScaleInNames] are dead. The caller must call done when the probes have ended.
 func (sess *Session) LimitProbes(ctx context.Context, snap *cluster.Snapshot) (_ context.Context, done func()) {
 	if sess.findRepairedStores(snap) == nil {
 		return ctx, func() {}
 	}
 
-	spent, began := &sess.ProbeBudget.spent, sess.Env.Now()
+	spent, began := &sess.budget.spent, sess.Env.Now()
 	ctx, cancel := context.WithTimeoutCause(ctx, repairProbeTime-time.Duration(spent.Load()), errRepairProbeTime)
 
 	return ctx, func() {
@@ -61,11 +59,11 @@ func (sess *Session) LimitProbes(ctx context.Context, snap *cluster.Snapshot) (_
 
 // findRepairedStores returns the stores of the session's scale-in if all are dead and one is still Up, or else nil.
 func (sess *Session) findRepairedStores(snap *cluster.Snapshot) []cluster.StoreID {
-	if sess.ProbeBudget == nil {
+	if len(sess.Options.ScaleInNames) == 0 {
 		return nil
 	}
 
-	nodes, err := sess.Match(snap).Select(sess.ProbeBudget.Names)
+	nodes, err := sess.Match(snap).Select(sess.Options.ScaleInNames)
 	if err != nil {
 		return nil
 	}
@@ -81,7 +79,7 @@ func (sess *Session) findRepairedStores(snap *cluster.Snapshot) []cluster.StoreI
 	return StoreIDs(nodes)
 }
 
-// probeForRepair probes the stores of snap within the session's [ProbeBudget], and reports whether that applies. It
+// probeForRepair probes the stores of snap within the budget, and reports whether that applies. It
 // probes the silent stores first, because a store that responds is not dead.
 func (sess *Session) probeForRepair(ctx context.Context, snap *cluster.Snapshot) (isRepair bool) {
 	if sess.findRepairedStores(snap) == nil {

@@ -19,21 +19,21 @@ const restoreCheckTimeout = time.Second
 
 // IsAwaitingResume reports whether scheduling is paused because PD was restored from a backup. It is false if
 // that cannot be read. It sends a request only if the snapshot shows that scheduling is stopped.
-func (sess *Session) IsAwaitingResume(ctx context.Context, snap *cluster.Snapshot) bool {
+func (c *Conn) IsAwaitingResume(ctx context.Context, snap *cluster.Snapshot) bool {
 	if conf := snap.Schedule; conf == nil || !conf.HaltScheduling && conf.ReplicaScheduleLimit > 0 {
 		return false
 	}
 
-	return sess.hasSavedScheduling(ctx)
+	return c.hasSavedScheduling(ctx)
 }
 
 // hasSavedScheduling reports whether PD has the key that ebb pd resume deletes. It is false after an error.
-func (sess *Session) hasSavedScheduling(ctx context.Context) bool {
-	saved, _ := sess.PD.Keys().Value(ctx, pdkeys.SchedulingKey)
+func (c *Conn) hasSavedScheduling(ctx context.Context) bool {
+	saved, _ := c.PD.Keys().Value(ctx, pdkeys.SchedulingKey)
 	return saved != nil
 }
 
-// WarnIfRestored warns, once, if PD was restored and has not resumed. [Session.Snapshot] does the same, so
+// WarnIfRestored warns, once, if PD was restored and has not resumed. [Session.ReadOnce] does the same, so
 // only a command that reads no snapshot needs it.
 func (sess *Session) WarnIfRestored(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, restoreCheckTimeout)
@@ -44,34 +44,34 @@ func (sess *Session) WarnIfRestored(ctx context.Context) {
 
 // setRestored records the condition, and warns when it begins, unless the command has a finding for it.
 func (sess *Session) setRestored(isRestored, hasFinding bool) {
-	if was := sess.isRestored.Swap(isRestored); isRestored && !was && !hasFinding && !sess.Reopened {
+	if was := sess.isRestored.Swap(isRestored); isRestored && !was && !hasFinding && !sess.isReloaded {
 		sess.Env.Warnf("%s", restoredText)
 		sess.Env.Hintf("%s", sess.resumeHint())
 	}
 }
 
-func (sess *Session) resumeHint() string {
-	return fmt.Sprintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(sess.ClusterArgs))
+func (c *Conn) resumeHint() string {
+	return fmt.Sprintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(c.ClusterArgs))
 }
 
 // RestoreNotes returns the warning of [Session.WarnIfRestored] with its hint, for the notes of a JSON
 // document. It returns nil if the session has not seen an unfinished restore.
-func (sess *Session) RestoreNotes() []string {
-	if !sess.isRestored.Load() {
+func (c *Conn) RestoreNotes() []string {
+	if !c.isRestored.Load() {
 		return nil
 	}
 
-	return []string{restoredText + "; " + sess.resumeHint()}
+	return []string{restoredText + "; " + c.resumeHint()}
 }
 
 // ReadAwaitsResume reads whether PD was restored, and ebb pd resume has not completed.
-func (sess *Session) ReadAwaitsResume(ctx context.Context) (bool, error) {
-	saved, err := state.Get(ctx, sess.State, pdkeys.SchedulingKey)
+func (c *Conn) ReadAwaitsResume(ctx context.Context) (bool, error) {
+	saved, err := state.Get(ctx, c.State, pdkeys.SchedulingKey)
 	return saved != nil, err
 }
 
 // ReadRestoreMark returns a text that differs after each restore of PD. It is "" if PD was never restored.
-func (sess *Session) ReadRestoreMark(ctx context.Context) (string, error) {
-	mark, err := state.Get(ctx, sess.State, pdkeys.RestoredKey)
+func (c *Conn) ReadRestoreMark(ctx context.Context) (string, error) {
+	mark, err := state.Get(ctx, c.State, pdkeys.RestoredKey)
 	return string(mark), err
 }

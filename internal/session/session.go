@@ -1,6 +1,6 @@
-// Package session is one open cluster: its topology file, the client and the snapshot of its PD, the selection of
-// nodes, the login to its hosts, and the state that ebb stores in it. It does not depend on a terminal or on
-// command-line flags. The packages in observe find out more about a cluster than its snapshot contains.
+// Package session connects to a cluster and reads it. A [Conn] has the clients and lasts for a command, a [View] is what
+// was read, and a [Session] joins them. The package also selects nodes, logs in to hosts, and stores ebb's state. It does
+// not depend on a terminal or on command-line flags. The packages in observe find out more than a snapshot contains.
 package session
 
 import (
@@ -48,24 +48,36 @@ type Options struct {
 	UseProxy bool
 	// ClusterID, if not 0, is the ID that the cluster must have. The topology file is bound to it.
 	ClusterID uint64
-	// Mutating turns the warning that the topology belongs to another cluster into a refusal.
-	Mutating bool
 	// KubeRun is the value of [advice.KubeRunVariable]. If it is set, it names the cluster in hints.
 	KubeRun string
+
+	Usage
 }
 
-// A Session is an opened cluster. It is not safe for concurrent use, but sessions share no mutable
-// state, so each goroutine can use its own.
-type Session struct {
-	// Env is a copy of the environment that the session was opened with.
-	Env Env
+// Usage is how a command uses its cluster.
+type Usage struct {
+	// SSH is the login to the hosts.
+	SSH SSHOptions
+	// Mutating turns the warning that the topology belongs to another cluster into a refusal.
+	Mutating bool
+	// SkipClusterCheck accepts a cluster that the topology file is not bound to.
+	SkipClusterCheck bool
+	// ShowsDiagnosis suppresses the warning of an unfinished restore if a diagnosis has a finding for it.
+	ShowsDiagnosis bool
+	// ScaleInNames select the stores of a scale-in. If all are dead, probes delay it for only a few seconds.
+	ScaleInNames []string
+	// SameCommandOn returns the running command with the name of a tiup cluster in place of its topology file, and
+	// without its approval. A command that removes nodes must set it.
+	SameCommandOn func(clusterName string) string
+}
 
-	// Snap is the snapshot that plans are made from. It is nil until Refresh has succeeded.
-	Snap *cluster.Snapshot
-	// Topology and File are nil if only PD was named.
-	Topology *topology.Topology
-	File     *file.File
-	// PD is the client for the cluster's PD.
+// A Conn is the connection of one command to its cluster. It is safe for concurrent use: its exported fields do not
+// change after [Open], and the others are atomic.
+type Conn struct {
+	Env     Env
+	Options Options
+
+	// PD is the client for the cluster's PD. It refuses any other cluster than the first that it has accepted.
 	PD *pdclient.Client
 	// Status is the client for the status ports.
 	Status statusapi.Client
@@ -75,92 +87,85 @@ type Session struct {
 	TLS pdclient.TLSConfig
 	// ClusterArgs are the arguments that name this cluster in hints; see [Options.Flags].
 	ClusterArgs string
-	// SameCommandOn returns the running command with the name of a tiup cluster in place of its topology file, and
-	// without its approval. A command that removes nodes must set it.
-	SameCommandOn func(clusterName string) string
 
-	// SSH is the login for the inspection of the hosts of silent stores.
-	SSH SSHOptions
-	// ProbeBudget is nil except in a scale-in. Set it before the first snapshot.
-	ProbeBudget *ProbeBudget
-	// IsHurried makes probes wait only [HurriedDialTimeout] for a host. No check may use such a session. Set it before
-	// the first snapshot.
-	IsHurried bool
-	// SkipClusterCheck accepts a cluster that the topology file is not bound to. Set it before the
-	// first request.
-	SkipClusterCheck bool
-	// Reopened suppresses the messages about the topology that an earlier session has already shown.
-	Reopened bool
-	// ShowsDiagnosis suppresses the warning of an unfinished restore if a diagnosis has a finding for it. Set it
-	// before the first snapshot.
-	ShowsDiagnosis bool
-
-	// dialTopology is Topology for dials, which can run during ReloadTopology.
+	clusterID atomic.Uint64
+	// dialTopology is the topology that was loaded last.
 	dialTopology atomic.Pointer[topology.Topology]
+	budget       probeBudget
 	// hasNotedUntested is set once noteUntested has run.
-	hasNotedUntested bool
+	hasNotedUntested atomic.Bool
 	// hasNotedSlowProbe is set once the user was told that status ports are slow.
 	hasNotedSlowProbe atomic.Bool
 	// isRestored is set while PD is known to await ebb pd resume.
 	isRestored atomic.Bool
-	// matchedStores is the number of stores when MatchAddresses last ran.
+}
+
+// A View is what was read from a cluster. Nothing in it is ever edited, so goroutines can share it.
+type View struct {
+	// Snap is the snapshot that plans are made from. It is nil if PD has not been read yet.
+	Snap *cluster.Snapshot
+	// Topology is nil if only PD was named.
+	Topology *topology.Topology
+
+	// matchedStores is the number of stores with which the addresses of Topology were compared.
 	matchedStores int
-	// removedHosts caches the result of RemovedHosts.
-	removedHosts atomic.Pointer[state.RemovedHosts]
+}
+
+// A Session is a connection together with one view of its cluster. Its fields do not change: the methods that read
+// return a new Session on the same connection. It is safe for concurrent use, except for the content of File.
+type Session struct {
+	*Conn
+	View
+
+	// File edits the topology, and follows its own edits. It is nil if only PD was named. A goroutine that edits the
+	// topology needs a File of its own, from [Conn.Reload].
+	File *file.File
+
+	// isHurried is set by [Session.ForDisplay].
+	isHurried bool
+	// isReloaded suppresses the messages about the topology that an earlier session has already shown.
+	isReloaded bool
 	// caches has the values of [Cache], by their type.
-	caches sync.Map
+	caches *sync.Map
 }
 
 // Open reads the topology and creates the clients. It sends no request. Invalid options and files
 // are reported as failure.InvalidInput.
 func Open(env Env, opts Options) (*Session, error) {
-	f, err := opts.loadTopology()
+	c := &Conn{Env: env, Options: opts, TLS: opts.TLS, ClusterArgs: opts.Flags()}
+
+	sess, err := c.load()
 	if err != nil {
 		return nil, err
 	}
 
-	sess := &Session{Env: env, File: f, TLS: opts.TLS, ClusterArgs: opts.Flags()}
+	var (
+		path             string
+		refreshEndpoints func() []string
+	)
 
-	if f != nil {
-		sess.Topology = f.Topology
-		sess.dialTopology.Store(f.Topology)
-		sess.TLS = cmp.Or(sess.TLS, pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key})
+	if f := sess.File; f != nil {
+		path = f.Path
+		c.TLS = cmp.Or(c.TLS, pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key})
 	}
-
-	var refreshEndpoints func() []string
 
 	endpoints := opts.PDEndpoints
 	if len(endpoints) == 0 {
-		path := f.Path
 		endpoints = sess.Topology.PDEndpoints()
 		refreshEndpoints = func() []string { return cmp.Or(tryLoadTopology(path), new(topology.Topology)).PDEndpoints() }
 	}
 
-	if len(endpoints) == 0 {
-		return nil, damagedTopologyError(fmt.Errorf("%s: no pd_servers", f.Path), f.Path, "specify the PD URL with -u")
-	}
+	c.Status.Dial = c.withManageHost(new(net.Dialer).DialContext)
 
-	dial := sess.withManageHost(new(net.Dialer).DialContext)
-	sess.Status.Dial = dial
-
-	sess.PD, err = env.NewPD(pdclient.Config{
-		Endpoints: endpoints,
-		Addresses: env.PDAddresses,
-		TLS:       sess.TLS,
-		Timeout:   opts.PDTimeout,
-		UseProxy:  opts.UseProxy,
-		Dial:      dial,
-		Logger:    env.Log,
-		ClusterID: env.PinnedClusterID.Load(),
-		Accept: func(id uint64) error {
-			if err := opts.verifyClusterID(sess, id); err != nil {
-				return err
-			}
-
-			return env.pinCluster(id)
-		},
+	c.PD, err = env.NewPD(pdclient.Config{
+		Endpoints:        endpoints,
+		TLS:              c.TLS,
+		Timeout:          opts.PDTimeout,
+		UseProxy:         opts.UseProxy,
+		Dial:             c.Status.Dial,
+		Logger:           env.Log,
+		Accept:           func(id uint64) error { return c.acceptCluster(path, id) },
 		Now:              env.Now,
-		ClockOffset:      env.PDClockOffset,
 		RefreshEndpoints: refreshEndpoints,
 		Slow:             env.OnSlowPD,
 	})
@@ -168,10 +173,9 @@ func Open(env Env, opts Options) (*Session, error) {
 		return nil, failure.InvalidInput.Wrap(err, "")
 	}
 
-	sess.State = &StateStorage{pd: sess.PD.Keys(), env: &sess.Env, tls: sess.TLS}
-	sess.State.reported = cmp.Or(env.ReportedKeys, new(sync.Map))
+	c.State = &StateStorage{pd: c.PD.Keys(), env: &c.Env, tls: c.TLS}
 
-	sess.Status.TLS, err = sess.TLS.Load()
+	c.Status.TLS, err = c.TLS.Load()
 	if err != nil {
 		return nil, err
 	}
@@ -179,8 +183,62 @@ func Open(env Env, opts Options) (*Session, error) {
 	return sess, nil
 }
 
+// load returns a session with the current topology, and without a snapshot.
+func (c *Conn) load() (*Session, error) {
+	f, err := c.Options.loadTopology()
+	if err != nil {
+		return nil, err
+	}
+
+	sess := &Session{Conn: c, File: f, caches: new(sync.Map)}
+	if f == nil {
+		return sess, nil
+	}
+
+	if len(c.Options.PDEndpoints) == 0 && len(f.Topology.PDEndpoints()) == 0 {
+		return nil, damagedTopologyError(fmt.Errorf("%s: no pd_servers", f.Path), f.Path, "specify the PD URL with -u")
+	}
+
+	sess.Topology = f.Topology
+	c.dialTopology.Store(f.Topology)
+
+	return sess, nil
+}
+
+// Reload returns a session that shares only the connection with earlier ones. It has the current topology, no snapshot
+// and empty caches. The errors are those of [Open].
+func (c *Conn) Reload() (*Session, error) {
+	sess, err := c.load()
+	if err == nil {
+		sess.isReloaded = true
+	}
+
+	return sess, err
+}
+
+// With returns a copy of the session that has another view.
+func (sess *Session) With(view View) *Session {
+	next := *sess
+	next.View = view
+
+	return &next
+}
+
+// ForDisplay returns a copy of the session for a command that only shows the cluster. Its probes wait only
+// [HurriedDialTimeout] for a host, and its reads do not wait to find out whether the disks of slow stores hang. No
+// check may use it.
+func (sess *Session) ForDisplay() *Session {
+	next := *sess
+	next.isHurried = true
+
+	return &next
+}
+
+// IsHurried reports whether the session is from [Session.ForDisplay].
+func (sess *Session) IsHurried() bool { return sess.isHurried }
+
 // Cache returns the session's only value of type T, which is the result of create in the first call. With a type of its own,
-// a package keeps results for as long as the session lasts. Cache is safe for concurrent use; T guards its content.
+// a package keeps results until [Conn.Reload]. Cache is safe for concurrent use; T guards its content.
 func Cache[T any](sess *Session, create func() *T) *T {
 	value, _ := sess.caches.LoadOrStore(reflect.TypeFor[T](), create())
 	cache, _ := value.(*T) // the key is its type
@@ -188,10 +246,13 @@ func Cache[T any](sess *Session, create func() *T) *T {
 	return cache
 }
 
+// ClusterID returns the ID of the cluster without a request. It is 0 until PD has responded.
+func (c *Conn) ClusterID() uint64 { return c.clusterID.Load() }
+
 // Now returns the time on PD's clock, without a request; see [pdclient.Client.Now]. Every time that is
 // stored in the state storage, or compared with a stored one, comes from Now, because the machines that run
-// ebb can disagree about the time. Timeouts use Env.Now. Now is safe for concurrent use.
-func (sess *Session) Now() time.Time { return sess.PD.Now() }
+// ebb can disagree about the time. Timeouts use Env.Now.
+func (c *Conn) Now() time.Time { return c.PD.Now() }
 
 // IsNamed reports whether the options name a cluster, a topology file or a PD. Such options must not
 // be merged with defaults, which could join the topology of one cluster with the PD of another.
@@ -266,11 +327,23 @@ func damagedTopologyError(err error, path, hint string) error {
 	)
 }
 
+// acceptCluster implements [pdclient.Config.Accept]. path is the topology file, or "".
+func (c *Conn) acceptCluster(path string, id uint64) error {
+	if err := c.verifyClusterID(path, id); err != nil {
+		return err
+	}
+
+	c.State.file.Path = filepath.Join(c.Env.StateDir, "record", fmt.Sprint(id))
+	c.clusterID.Store(id)
+
+	return nil
+}
+
 // verifyClusterID checks the ID of the cluster that responds at PD's addresses. Another cluster can
 // have taken over the addresses, so each topology file is bound to the first cluster that it was used
 // with.
-func (o *Options) verifyClusterID(sess *Session, id uint64) error {
-	sess.State.file.Path = filepath.Join(sess.Env.StateDir, "record", fmt.Sprint(id))
+func (c *Conn) verifyClusterID(path string, id uint64) error {
+	o := &c.Options
 
 	if o.ClusterID != 0 && id != o.ClusterID {
 		return failure.InvalidInput.Wrap(
@@ -279,37 +352,37 @@ func (o *Options) verifyClusterID(sess *Session, id uint64) error {
 		)
 	}
 
-	if sess.File == nil || sess.SkipClusterCheck {
+	if path == "" || o.SkipClusterCheck {
 		return nil
 	}
 
-	confirm := advice.Display.On(sess.ClusterArgs).With(advice.ClusterID(id))
+	confirm := advice.Display.On(c.ClusterArgs).With(advice.ClusterID(id))
 
-	remembered, err := state.ClusterOf(sess.Env.StateDir, sess.File.Path)
+	remembered, err := state.ClusterOf(c.Env.StateDir, path)
 	switch {
 	case err != nil && id != o.ClusterID:
-		sess.Env.Warnf("%v", err)
+		c.Env.Warnf("%v", err)
 
 		if hints := failure.Hints(err); len(hints) > 0 { // the whole file is unreadable
-			sess.Env.Hintf("%s", hints[0])
+			c.Env.Hintf("%s", hints[0])
 		} else {
-			sess.Env.Hintf("if the topology describes cluster %d, confirm that once: %v", id, confirm)
+			c.Env.Hintf("if the topology describes cluster %d, confirm that once: %v", id, confirm)
 		}
 	case remembered == 0 || id == o.ClusterID:
 		// Where nothing can be written, the next command remembers it.
-		if err := state.SetClusterOf(sess.Env.StateDir, sess.File.Path, id); err != nil && o.ClusterID != 0 {
-			sess.Env.Warnf("%v", err)
+		if err := state.SetClusterOf(c.Env.StateDir, path, id); err != nil && o.ClusterID != 0 {
+			c.Env.Warnf("%v", err)
 		}
 	case remembered != id:
-		other := fmt.Errorf("its ID is %d, but %s belongs to cluster %d", id, sess.File.Path, remembered)
+		other := fmt.Errorf("its ID is %d, but %s belongs to cluster %d", id, path, remembered)
 		hint := fmt.Sprintf("check the PD addresses; if the topology now describes cluster %d, confirm that once: %v", id, confirm)
 
 		if o.Mutating {
 			return failure.Refused.Wrap(other, hint)
 		}
 
-		sess.Env.Warnf("a different cluster responded: %v", other)
-		sess.Env.Hintf("%s", hint)
+		c.Env.Warnf("a different cluster responded: %v", other)
+		c.Env.Hintf("%s", hint)
 	}
 
 	return nil
@@ -332,7 +405,7 @@ func (sess *Session) WarnTruncatedTopology() {
 	lacking := lists.Where(sess.Match(sess.Snap).PDOnly, func(n topology.Node) bool {
 		return n.Store.State == cluster.Up
 	})
-	if sess.File == nil || sess.Reopened || lacking == nil {
+	if sess.File == nil || sess.isReloaded || lacking == nil {
 		return
 	}
 
@@ -376,11 +449,11 @@ func certificateFlags(tls pdclient.TLSConfig) string {
 }
 
 // CertificateFlags returns the session's TLS flags for ebb, pd-ctl and curl, each preceded by a space.
-func (sess *Session) CertificateFlags() string { return certificateFlags(sess.TLS) }
+func (c *Conn) CertificateFlags() string { return certificateFlags(c.TLS) }
 
 // PDCtlCommand returns the start of a pd-ctl command line for the PD at url.
-func (sess *Session) PDCtlCommand(url string) string {
-	return shellword.Join("pd-ctl", "-u", url) + certificateFlags(sess.TLS)
+func (c *Conn) PDCtlCommand(url string) string {
+	return shellword.Join("pd-ctl", "-u", url) + certificateFlags(c.TLS)
 }
 
 // hasError reports whether err contains an error of type E.

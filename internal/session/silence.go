@@ -31,7 +31,6 @@ const (
 
 // silenceProber probes the silent stores in the successive snapshots of one read of the cluster.
 type silenceProber struct {
-	sess          *Session
 	isPreliminary bool
 	// outdated counts the snapshots that probe has rejected.
 	outdated int
@@ -40,14 +39,14 @@ type silenceProber struct {
 // probe probes the silent stores of snap. isFinal is false if the caller must take a new snapshot, because a store
 // has returned since. After maxOutdatedSnapshots, a store that keeps returning stays [cluster.Unconfirmed], so that
 // no check takes it for dead or for healthy.
-func (p *silenceProber) probe(ctx context.Context, snap *cluster.Snapshot) (isFinal bool, _ error) {
-	p.sess.probeSilentStores(ctx, snap, p.isPreliminary)
+func (p *silenceProber) probe(ctx context.Context, sess *Session, snap *cluster.Snapshot) (isFinal bool, _ error) {
+	sess.probeSilentStores(ctx, snap, p.isPreliminary)
 
 	if p.outdated >= maxOutdatedSnapshots {
 		return true, nil
 	}
 
-	hasReturned, err := p.sess.hasStoreReturned(ctx, snap)
+	hasReturned, err := sess.hasStoreReturned(ctx, snap)
 	if hasReturned {
 		p.outdated++
 	}
@@ -95,7 +94,7 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 
 		switch {
 		case isPreliminary, !snap.Has(s, cluster.Silent), !wasOverloaded(s):
-		case isRepaired && sess.ProbeBudget.isUnresponsive(s.ID): // it has had its time
+		case isRepaired && sess.budget.isUnresponsive(s.ID): // it has had its time
 		case isRepaired: // this probe decides whether the scale-in is a repair
 			responding = ctx
 		default:
@@ -104,7 +103,7 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 
 		answer := sess.probeStatusPort(brief, responding, s.StatusAddress)
 		if isRepaired {
-			sess.ProbeBudget.recordProbe(s.ID, answer)
+			sess.budget.recordProbe(s.ID, answer)
 		}
 
 		mu.Lock()
@@ -125,13 +124,13 @@ func wasOverloaded(s *cluster.Store) bool { return s.Slow() || s.IsBusy }
 
 // hasStoreReturned reports whether a silent store that responded to its probe has registered with PD, or sent a
 // heartbeat, since snap was read. The snapshot is then outdated, and would show the store as cut off from PD.
-func (sess *Session) hasStoreReturned(ctx context.Context, snap *cluster.Snapshot) (bool, error) {
+func (c *Conn) hasStoreReturned(ctx context.Context, snap *cluster.Snapshot) (bool, error) {
 	responding := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.Doubt == cluster.DoubtResponds })
 	if len(responding) == 0 {
 		return false, nil
 	}
 
-	stores, _, err := sess.PD.Stores(ctx)
+	stores, _, err := c.PD.Stores(ctx)
 	current := cluster.IndexStores(stores)
 
 	return slices.ContainsFunc(responding, func(s *cluster.Store) bool {

@@ -19,10 +19,19 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
+func readSnapshot(ctx context.Context, sess *session.Session) (*cluster.Snapshot, error) {
+	sess, err := sess.ReadOnce(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	return sess.Snap, nil
+}
+
 func TestSnapshotEndsIfStoreKeepsReturning(t *testing.T) {
-	for name, read := range map[string]func(*session.Session, context.Context) (*cluster.Snapshot, error){
-		"complete": (*session.Session).Snapshot,
-		"preliminary": func(sess *session.Session, ctx context.Context) (*cluster.Snapshot, error) {
+	for name, read := range map[string]func(context.Context, *session.Session) (*cluster.Snapshot, error){
+		"complete": readSnapshot,
+		"preliminary": func(ctx context.Context, sess *session.Session) (*cluster.Snapshot, error) {
 			snap, _, err := sess.PreliminarySnapshot(ctx)
 			return snap, err
 		},
@@ -39,7 +48,7 @@ func TestSnapshotEndsIfStoreKeepsReturning(t *testing.T) {
 					}
 				})
 
-				snap, err := read(sess, ctx)
+				snap, err := read(ctx, sess)
 				if err != nil || snapshots < 2 {
 					t.Fatalf("got error %v after %d snapshots, want a repetition and no error", err, snapshots)
 				}
@@ -149,7 +158,7 @@ func TestSnapshotTellsSlowFromHungAndDead(t *testing.T) {
 					return fmt.Sprintln(statusapi.RaftLogWrites, int(float64(requests.Add(1)-1)*tt.writes))
 				})
 
-				snap, err := sess.Snapshot(t.Context())
+				snap, err := readSnapshot(t.Context(), sess)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -171,21 +180,21 @@ func TestSnapshotShowsFailureDuringSlowProbe(t *testing.T) {
 	slow := func(s *cluster.Store) { s.SlowScore, s.WriteLatency = 100, new(time.Second) }
 
 	die := func(pd *pdtest.PD) { pd.Silence(2, time.Minute) }
-	recheck := func(sess *session.Session, ctx context.Context) (*cluster.Snapshot, error) {
+	recheck := func(ctx context.Context, sess *session.Session) (*cluster.Snapshot, error) {
 		snap, err := sess.PD.Snapshot(ctx)
 		if err != nil {
 			return nil, err
 		}
 
-		return snap, sess.ProbeWrites(ctx, snap)
+		return sess.ProbeWrites(ctx, snap)
 	}
 
 	for name, tt := range map[string]struct {
 		fail func(*pdtest.PD)
-		read func(*session.Session, context.Context) (*cluster.Snapshot, error)
+		read func(context.Context, *session.Session) (*cluster.Snapshot, error)
 	}{
-		"dead":                  {die, (*session.Session).Snapshot},
-		"hung":                  {func(pd *pdtest.PD) { pd.EditStore(2, slow) }, (*session.Session).Snapshot},
+		"dead":                  {die, readSnapshot},
+		"hung":                  {func(pd *pdtest.PD) { pd.EditStore(2, slow) }, readSnapshot},
 		"dead during a recheck": {die, recheck},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -203,7 +212,7 @@ func TestSnapshotShowsFailureDuringSlowProbe(t *testing.T) {
 					return fmt.Sprintln(statusapi.RaftLogWrites, 1)
 				})
 
-				snap, err := tt.read(sess, t.Context())
+				snap, err := tt.read(t.Context(), sess)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -236,7 +245,7 @@ func TestDeadStoreIsComparedWithStoreThatIsNotOverloaded(t *testing.T) {
 			return ""
 		})
 
-		snap, err := sess.Snapshot(t.Context())
+		snap, err := readSnapshot(t.Context(), sess)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -259,7 +268,7 @@ func TestSlowProbesAreExplainedOnce(t *testing.T) {
 		})
 
 		for range 2 {
-			if _, err := sess.Snapshot(t.Context()); err != nil {
+			if _, err := readSnapshot(t.Context(), sess); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -273,11 +282,11 @@ func TestSlowProbesAreExplainedOnce(t *testing.T) {
 // Store 3 is dead. Store 2 is starved of CPU: it writes, but its status port needs 10 seconds.
 func TestOnlyRepairLimitsItsProbes(t *testing.T) {
 	for name, tt := range map[string]struct {
-		budget    *session.ProbeBudget
+		names     []string
 		isLimited bool
 	}{
-		"scale-in of the dead store":    {&session.ProbeBudget{Names: []string{"3"}}, true},
-		"scale-in of a live store, too": {&session.ProbeBudget{Names: []string{"3", "1"}}, false},
+		"scale-in of the dead store":    {[]string{"3"}, true},
+		"scale-in of a live store, too": {[]string{"3", "1"}, false},
 		"another command":               {},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -293,13 +302,14 @@ func TestOnlyRepairLimitsItsProbes(t *testing.T) {
 					_ = pdclient.Sleep(t.Context(), delays[address])
 					return fmt.Sprintln(statusapi.RaftLogWrites, time.Now().Unix())
 				})
-				sess.ProbeBudget = tt.budget
+				sess.Options.ScaleInNames = tt.names
 
 				// The recheck under the lock only verifies that store 3 is still dead.
 				for _, limit := range []time.Duration{5 * time.Second, 1500 * time.Millisecond} {
 					began := time.Now()
 
-					if err := sess.Refresh(t.Context()); err != nil {
+					sess, err := sess.Read(t.Context())
+					if err != nil {
 						t.Fatal(err)
 					}
 
@@ -332,12 +342,13 @@ func TestRepairWaitsOnceForFrozenStore(t *testing.T) {
 
 			return ""
 		})
-		sess.ProbeBudget = &session.ProbeBudget{Names: []string{"3"}}
+		sess.Options.ScaleInNames = []string{"3"}
 
 		for _, want := range []time.Duration{15 * time.Second, 1500 * time.Millisecond} {
 			began := time.Now()
 
-			if err := sess.Refresh(t.Context()); err != nil {
+			sess, err := sess.Read(t.Context())
+			if err != nil {
 				t.Fatal(err)
 			}
 

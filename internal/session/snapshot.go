@@ -23,8 +23,8 @@ const (
 	// a stopped store as disconnected, 20 seconds after a heartbeat that can be as late as the second snapshot.
 	maxProbes = int(cluster.DisconnectedAfter/probeInterval) + 3
 
-	// The probes of a slow store can take minutes. After maxSnapshotAge, Snapshot checks that no store has failed
-	// in the meantime. If one has, Snapshot starts again, for at most snapshotAttempts in total.
+	// The probes of a slow store can take minutes. After maxSnapshotAge, ReadOnce checks that no store has failed
+	// in the meantime. If one has, it starts again, for at most snapshotAttempts in total.
 	maxSnapshotAge, snapshotAttempts = 5 * time.Second, 3
 
 	// A new PD leader has only the persisted heartbeats until each store sends its next one. A stable
@@ -32,71 +32,66 @@ const (
 	heartbeatInterval, heartbeatTimeout = 10 * time.Second, time.Minute
 
 	// For a second or two after a leader change, PD reports healthy members as unhealthy (seen with
-	// 8.1), so Refresh retries.
-	refreshAttempts, refreshInterval = 4, time.Second
+	// 8.1), so Read retries.
+	readAttempts, readInterval = 4, time.Second
 )
 
-// Refresh replaces Snap with a new snapshot. It retries a few times while PD reports an unhealthy
-// member. After an error, Snap keeps its last value, which the cleanup of an operation relies on.
-func (sess *Session) Refresh(ctx context.Context) error {
-	return sess.refresh(ctx, func() bool { return true })
+// Read returns a session with a new snapshot. It retries a few times while PD reports an unhealthy member.
+func (sess *Session) Read(ctx context.Context) (*Session, error) {
+	return sess.readUntilHealthy(ctx, func(*cluster.Snapshot) bool { return true })
 }
 
-// RefreshWithoutDelay is like Refresh, but retries only after a recent election. It is for commands that
+// ReadWithoutDelay is like Read, but retries only after a recent election. It is for commands that
 // report an unhealthy member and do not refuse because of it.
-func (sess *Session) RefreshWithoutDelay(ctx context.Context) error {
-	return sess.refresh(ctx, func() bool { return sess.IsPDLeaderNew(ctx, sess.Snap.ClusterID(), sess.Snap.ReadAt) })
+func (sess *Session) ReadWithoutDelay(ctx context.Context) (*Session, error) {
+	return sess.readUntilHealthy(ctx, func(snap *cluster.Snapshot) bool { return sess.IsPDLeaderNew(ctx, snap.ClusterID(), snap.ReadAt) })
 }
 
-// refresh replaces Snap. While PD reports an unhealthy member, it retries if mayRecover returns true.
-func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) error {
+// readUntilHealthy retries while PD reports an unhealthy member, if mayRecover returns true.
+func (sess *Session) readUntilHealthy(ctx context.Context, mayRecover func(*cluster.Snapshot) bool) (_ *Session, err error) {
 	for attempt := 1; ; attempt++ {
-		snap, err := sess.Snapshot(ctx)
-		if err != nil {
-			return err
+		if sess, err = sess.ReadOnce(ctx); err != nil {
+			return nil, err
 		}
-
-		sess.Snap = snap
 
 		hasUnhealthyMember := slices.ContainsFunc(sess.Snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
-		if !hasUnhealthyMember || attempt >= refreshAttempts || !mayRecover() {
-			return nil
+		if !hasUnhealthyMember || attempt >= readAttempts || !mayRecover(sess.Snap) {
+			return sess, nil
 		}
 
-		if err := sess.Env.Sleep(ctx, refreshInterval); err != nil {
-			return err
+		if err := sess.Env.Sleep(ctx, readInterval); err != nil {
+			return nil, err
 		}
 	}
 }
 
-// Snapshot reads the cluster from PD without changing Snap. It waits until a new PD leader has
+// ReadOnce returns a session with a new snapshot. It waits until a new PD leader has
 // received the heartbeats of the stores, and probes stores that are silent or may hang. Every command that
 // evaluates stores uses it, so that all report the same health for a store, and warn of an unfinished restore.
-func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
+func (sess *Session) ReadOnce(ctx context.Context) (_ *Session, err error) {
 	for attempt := 1; ; attempt++ {
 		began := sess.Env.Now()
 
-		snap, err := sess.readSnapshot(ctx, true)
-		if err != nil {
-			return nil, err
+		if sess, err = sess.readAndProbe(ctx); err != nil || sess.isHurried {
+			return sess, err
 		}
 
-		if found, err := sess.markDegradedStores(ctx, snap, began); err != nil {
+		if found, err := sess.markDegradedStores(ctx, sess.Snap, began); err != nil {
 			return nil, err
 		} else if !found || attempt == snapshotAttempts {
-			return snap, nil
+			return sess, nil
 		}
 	}
 }
 
 // markDegradedStores sets MayHang for the live stores of snap that have become silent or slow during probes that
 // started at began, so that their votes do not count. It reports whether there are any.
-func (sess *Session) markDegradedStores(ctx context.Context, snap *cluster.Snapshot, began time.Time) (bool, error) {
-	if sess.Env.Now().Sub(began) < maxSnapshotAge {
+func (c *Conn) markDegradedStores(ctx context.Context, snap *cluster.Snapshot, began time.Time) (bool, error) {
+	if c.Env.Now().Sub(began) < maxSnapshotAge {
 		return false, nil
 	}
 
-	stores, now, err := sess.PD.Stores(ctx)
+	stores, now, err := c.PD.Stores(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -114,22 +109,18 @@ func (sess *Session) markDegradedStores(ctx context.Context, snap *cluster.Snaps
 	return len(degraded) > 0, nil
 }
 
-// SnapshotForDisplay is like [Session.Snapshot], but does not wait to find out whether the disks of slow stores hang.
-// No check may use the result. It still probes if a store seems to be cut off, because so does one that has just died.
-func (sess *Session) SnapshotForDisplay(ctx context.Context) (*cluster.Snapshot, error) {
-	return sess.readSnapshot(ctx, false)
-}
-
-// readSnapshot implements [Session.Snapshot].
-func (sess *Session) readSnapshot(ctx context.Context, awaitsSlowStores bool) (*cluster.Snapshot, error) {
+// readAndProbe implements one attempt of [Session.ReadOnce]. It records the results of the probes in the new snapshot,
+// which no other code has yet. A hurried session still probes a store that seems to be cut off, because so does one that
+// has just died.
+func (sess *Session) readAndProbe(ctx context.Context) (*Session, error) {
 	began, failed := sess.Env.Now(), make(map[cluster.StoreID]failedProbes)
-	silence := silenceProber{sess: sess}
+	silence := silenceProber{}
 
 	for first := true; ; first = false {
 		snap, err := sess.PD.Snapshot(ctx)
 		if err == nil && first {
 			// A diagnosis reports an unsafe recovery instead of the restore.
-			sess.setRestored(sess.IsAwaitingResume(ctx, snap), sess.ShowsDiagnosis && snap.UnsafeRecovery == "")
+			sess.setRestored(sess.IsAwaitingResume(ctx, snap), sess.Options.ShowsDiagnosis && snap.UnsafeRecovery == "")
 		}
 
 		switch {
@@ -137,22 +128,22 @@ func (sess *Session) readSnapshot(ctx context.Context, awaitsSlowStores bool) (*
 			return nil, err
 
 		case !sess.isAwaitingHeartbeats(ctx, snap):
-			sess.MatchAddresses(ctx, snap)
+			sess = sess.WithSnapshot(ctx, snap)
 			sess.addHostAliases(snap)
 			sess.noteUntested(snap)
 
 			if sess.probeForRepair(ctx, snap) {
-				return snap, ctx.Err()
+				return sess, ctx.Err()
 			}
 
-			needsProbes := awaitsSlowStores || snap.With(cluster.CutOff) != nil
-			silence.isPreliminary = !awaitsSlowStores && slices.ContainsFunc(snap.With(cluster.Silent), wasOverloaded)
+			needsProbes := !sess.isHurried || snap.With(cluster.CutOff) != nil
+			silence.isPreliminary = sess.isHurried && slices.ContainsFunc(snap.With(cluster.Silent), wasOverloaded)
 
 			if !needsProbes || sess.probeSuspectStores(ctx, snap, failed) {
-				if isFinal, err := silence.probe(ctx, snap); err != nil {
+				if isFinal, err := silence.probe(ctx, sess, snap); err != nil {
 					return nil, err
 				} else if isFinal {
-					return snap, ctx.Err()
+					return sess, ctx.Err()
 				}
 			}
 
@@ -169,15 +160,15 @@ func (sess *Session) readSnapshot(ctx context.Context, awaitsSlowStores bool) (*
 	}
 }
 
-func (sess *Session) changingLeaderError() error {
+func (c *Conn) changingLeaderError() error {
 	err := fmt.Errorf("the PD leader has kept changing for %s and is missing store heartbeats", heartbeatTimeout)
-	return failure.Unreachable.Wrap(err, "to find the cause: "+advice.PDHealth.On(sess.ClusterArgs).String())
+	return failure.Unreachable.Wrap(err, "to find the cause: "+advice.PDHealth.On(c.ClusterArgs).String())
 }
 
-// PreliminarySnapshot is a fast form of [Session.Snapshot] that lacks the health of PD's members, and does not wait
+// PreliminarySnapshot is a fast form of [Session.ReadOnce] that lacks the health of PD's members, and does not wait
 // for a new PD leader. isComplete is false if that leader may still lack the heartbeats of live stores.
 func (sess *Session) PreliminarySnapshot(ctx context.Context) (_ *cluster.Snapshot, isComplete bool, _ error) {
-	silence := silenceProber{sess: sess, isPreliminary: true}
+	silence := silenceProber{isPreliminary: true}
 
 	for {
 		// To report the health of its members, PD waits for each one that hangs.
@@ -190,7 +181,7 @@ func (sess *Session) PreliminarySnapshot(ctx context.Context) (_ *cluster.Snapsh
 			return snap, false, nil
 		}
 
-		if isFinal, err := silence.probe(ctx, snap); err != nil {
+		if isFinal, err := silence.probe(ctx, sess, snap); err != nil {
 			return nil, false, err
 		} else if isFinal {
 			return snap, true, nil
@@ -199,24 +190,24 @@ func (sess *Session) PreliminarySnapshot(ctx context.Context) (_ *cluster.Snapsh
 }
 
 // isAwaitingHeartbeats reports whether stores may appear silent only because PD's leader is new.
-func (sess *Session) isAwaitingHeartbeats(ctx context.Context, snap *cluster.Snapshot) bool {
+func (c *Conn) isAwaitingHeartbeats(ctx context.Context, snap *cluster.Snapshot) bool {
 	if snap.With(cluster.Silent) == nil && snap.With(cluster.Unheard) == nil {
 		return false
 	}
 
-	return sess.IsPDLeaderNew(ctx, snap.ClusterID(), snap.ReadAt)
+	return c.IsPDLeaderNew(ctx, snap.ClusterID(), snap.ReadAt)
 }
 
 // IsPDLeaderNew reports whether, at the time now on PD's clock, the leader of cluster id is too new to have a
 // heartbeat from every live store. It is false if that cannot be read.
-func (sess *Session) IsPDLeaderNew(ctx context.Context, id uint64, now time.Time) bool {
-	return sess.isPDLeaderNewerThan(ctx, id, now, heartbeatInterval+2*time.Second)
+func (c *Conn) IsPDLeaderNew(ctx context.Context, id uint64, now time.Time) bool {
+	return c.isPDLeaderNewerThan(ctx, id, now, heartbeatInterval+2*time.Second)
 }
 
 // isPDLeaderNewerThan reports whether the previous leader of cluster id was working less than age before now.
 // The election can have ended much later.
-func (sess *Session) isPDLeaderNewerThan(ctx context.Context, id uint64, now time.Time, age time.Duration) bool {
-	elected, hasLeader := sess.readElection(ctx, id)
+func (c *Conn) isPDLeaderNewerThan(ctx context.Context, id uint64, now time.Time, age time.Duration) bool {
+	elected, hasLeader := c.readElection(ctx, id)
 	if !hasLeader {
 		return false
 	}
@@ -226,21 +217,21 @@ func (sess *Session) isPDLeaderNewerThan(ctx context.Context, id uint64, now tim
 	}
 
 	// After all members were down, that time is an old one, and the stores have to connect first.
-	status, _ := sess.PD.Status(ctx)
+	status, _ := c.PD.Status(ctx)
 
 	return now.Sub(status.StartTime).Abs() < max(age, cluster.DisconnectedAfter)
 }
 
 // PDElectedAt returns the last time that PD saved before the leader of cluster id was elected. That is a few
 // seconds before or after the previous leader stopped working. It returns the zero time if that cannot be read.
-func (sess *Session) PDElectedAt(ctx context.Context, id uint64) time.Time {
-	elected, _ := sess.readElection(ctx, id)
+func (c *Conn) PDElectedAt(ctx context.Context, id uint64) time.Time {
+	elected, _ := c.readElection(ctx, id)
 	return elected
 }
 
-// readElection implements [Session.PDElectedAt]. hasLeader is false if the key of the leader cannot be read.
-func (sess *Session) readElection(ctx context.Context, id uint64) (elected time.Time, hasLeader bool) {
-	etcd := sess.PD.Keys()
+// readElection implements [Conn.PDElectedAt]. hasLeader is false if the key of the leader cannot be read.
+func (c *Conn) readElection(ctx context.Context, id uint64) (elected time.Time, hasLeader bool) {
+	etcd := c.PD.Keys()
 
 	leader, _, _ := etcd.Range(ctx, fmt.Sprintf("/pd/%d/leader", id), "", 0)
 	if len(leader) == 0 {
@@ -259,26 +250,26 @@ func (sess *Session) readElection(ctx context.Context, id uint64) (elected time.
 // RetryOnRegionGap calls read until PD knows all Regions, for at most 90 seconds. PD lacks Regions for
 // about a minute after an unsafe recovery or a restore. On timeout it returns a
 // *pdclient.RegionGapError.
-func (sess *Session) RetryOnRegionGap(ctx context.Context, read func() error) error {
-	for start, told := sess.Env.Now(), false; ; told = true {
+func (c *Conn) RetryOnRegionGap(ctx context.Context, read func() error) error {
+	for start, told := c.Env.Now(), false; ; told = true {
 		var gap error
 		var wg sync.WaitGroup
-		wg.Go(func() { gap = sess.PD.CheckRegionGaps(ctx) })
+		wg.Go(func() { gap = c.PD.CheckRegionGaps(ctx) })
 		err := read()
 		wg.Wait()
 
 		err = cmp.Or(gap, err)
-		if !hasError[*pdclient.RegionGapError](err) || sess.Env.Now().Sub(start) >= regionGapTimeout {
+		if !hasError[*pdclient.RegionGapError](err) || c.Env.Now().Sub(start) >= regionGapTimeout {
 			return err
 		}
 
 		if !told {
-			sess.Env.Notef(
+			c.Env.Notef(
 				"PD has not loaded all Regions yet (normal after an unsafe recovery or a restore): waiting up to %s",
 				regionGapTimeout)
 		}
 
-		if err := sess.Env.Sleep(ctx, 5*time.Second); err != nil {
+		if err := c.Env.Sleep(ctx, 5*time.Second); err != nil {
 			return err
 		}
 	}
@@ -289,24 +280,24 @@ func (sess *Session) RetryOnRegionGap(ctx context.Context, read func() error) er
 const regionGapTimeout = 90 * time.Second
 
 // AllRegions iterates over all Regions once PD knows them, and reports its progress to the Notifier.
-func (sess *Session) AllRegions(ctx context.Context) iter.Seq2[cluster.Region, error] {
+func (c *Conn) AllRegions(ctx context.Context) iter.Seq2[cluster.Region, error] {
 	return func(yield func(cluster.Region, error) bool) {
-		if err := sess.RetryOnRegionGap(ctx, func() error { return nil }); err != nil {
+		if err := c.RetryOnRegionGap(ctx, func() error { return nil }); err != nil {
 			yield(cluster.Region{}, err)
 			return
 		}
 
-		update, done := sess.Env.Notifier.StartRegionScan()
+		update, done := c.Env.Notifier.StartRegionScan()
 		defer done()
 
 		n := 0
 
-		shown := sess.Env.Now()
+		shown := c.Env.Now()
 		// The largest pages take the least time.
-		for r, err := range sess.PD.Regions(ctx, pdclient.RegionScan{PageSize: 10240}) {
+		for r, err := range c.PD.Regions(ctx, pdclient.RegionScan{PageSize: 10240}) {
 			n++
-			if n%1024 == 0 && sess.Env.Now().Sub(shown) >= time.Second {
-				shown = sess.Env.Now()
+			if n%1024 == 0 && c.Env.Now().Sub(shown) >= time.Second {
+				shown = c.Env.Now()
 				update(n)
 			}
 

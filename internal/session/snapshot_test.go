@@ -3,10 +3,10 @@ package session_test
 import (
 	"context"
 	"io"
-	"log/slog"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,42 +16,51 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// The cleanup of an interrupted operation uses the snapshot to restore the store limits.
-func TestFailedRefreshKeepsTheSnapshot(t *testing.T) {
+// Other goroutines can be using the earlier session.
+func TestReadLeavesTheSessionUnchanged(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3)
 	pd.Advance(time.Hour)
 
-	sess, err := session.Open(session.Env{
-		NewPD:           pdclient.New,
-		Log:             slog.New(slog.DiscardHandler),
-		Now:             pd.Now,
-		PinnedClusterID: new(atomic.Uint64),
-		StateDir:        t.TempDir(),
-	}, session.Options{PDEndpoints: pd.URLs()})
+	path := filepath.Join(t.TempDir(), "topology.yaml")
+	if err := os.WriteFile(path, []byte("tikv_servers: [{host: tikv-1}]\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	env := newEnv(t)
+	env.Now, env.Notifier = pd.Now, quietNotifier{}
+	env.Lookup = func(_ context.Context, host string) ([]string, error) {
+		return map[string][]string{"tikv-1": {"10.0.1.1"}}[host], nil
+	}
+
+	opened := mustOpen(t, env, session.Options{TopologyPath: path, PDEndpoints: pd.URLs()})
+
+	read, err := opened.Read(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	if err := sess.Refresh(t.Context()); err != nil {
-		t.Fatal(err)
+	if got := read.Topology.Instances[0].KnownAs; read.Snap == nil || got != "10.0.1.1:20160" {
+		t.Errorf("the new session has the snapshot %p and the address %q", read.Snap, got)
 	}
 
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-
-	before := sess.Snap
-	if err := sess.Refresh(ctx); err == nil || sess.Snap != before {
-		t.Errorf("got error %v and snapshot %p, want an error and snapshot %p", err, sess.Snap, before)
+	if got := opened.Topology.Instances[0].KnownAs; opened.Snap != nil || got != "" {
+		t.Errorf("the earlier session has got the snapshot %p and the address %q", opened.Snap, got)
 	}
 }
+
+// quietNotifier ignores notes and hints.
+type quietNotifier struct{ session.Notifier }
+
+func (quietNotifier) Note(string) {}
+func (quietNotifier) Hint(string) {}
 
 // roundTripFunc adapts a function to http.RoundTripper.
 type roundTripFunc func(*http.Request) (*http.Response, error)
 
 func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-func TestRefreshWithoutDelayDoesNotAwaitDeadMember(t *testing.T) {
+func TestReadWithoutDelayDoesNotAwaitDeadMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://a:2379", "http://b:2379", "http://c:2379"))
 		pd.AddStores(1, 2, 3)
@@ -79,7 +88,7 @@ func TestRefreshWithoutDelayDoesNotAwaitDeadMember(t *testing.T) {
 
 		time.Sleep(time.Minute) // the leader is no longer new
 
-		if err := sess.RefreshWithoutDelay(t.Context()); err != nil {
+		if _, err := sess.ReadWithoutDelay(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 

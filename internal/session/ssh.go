@@ -46,14 +46,14 @@ type SSHOptions struct {
 // HostCluster returns the shared input of the commands that work on hosts. It does not connect to any host.
 // The dialer is unused, and can be nil, if the session has no topology. Cluster.Notify sends notes to the
 // Notifier. An error means that the list of removed stores is incomplete; the site is still returned.
-func (sess *Session) HostCluster(ctx context.Context, dialer Dialer, ssh *SSHOptions) (*host.Cluster, error) {
+func (sess *Session) HostCluster(ctx context.Context, dialer Dialer) (*host.Cluster, error) {
 	hostCluster := &host.Cluster{
 		Request:   sess.BaseRequest(),
 		Snap:      sess.Snap,
 		Topology:  cmp.Or(sess.Topology, new(topology.Topology)),
 		State:     sess.State,
 		Actor:     sess.Env.Actor,
-		PruneWith: advice.Prune.On(sess.ClusterArgs + ssh.Flags()),
+		PruneWith: advice.Prune.On(sess.ClusterArgs + sess.Options.SSH.Flags()),
 		Now:       sess.Env.Now,
 		PDNow:     sess.Now,
 		Sleep:     sess.Env.Sleep,
@@ -101,14 +101,14 @@ func SSHAddress(instance *topology.Instance) string {
 
 // RestartAdvice returns the instruction to restart a node, which makes its store register with PD
 // again.
-func (sess *Session) RestartAdvice(n *topology.Node) string {
-	return "on " + n.Instance.ManageHost + " run " + shellword.Join(sess.SystemctlCommand("restart", n.Instance)...)
+func (v *View) RestartAdvice(n *topology.Node) string {
+	return "on " + n.Instance.ManageHost + " run " + shellword.Join(v.SystemctlCommand("restart", n.Instance)...)
 }
 
 // HasUserUnits reports whether the cluster runs under the login user's systemd. It requires a
 // topology.
-func (sess *Session) HasUserUnits() bool {
-	return sess.Topology.Global.SystemdMode == topology.UserUnits
+func (v *View) HasUserUnits() bool {
+	return v.Topology.Global.SystemdMode == topology.UserUnits
 }
 
 // userSystemctlScript runs systemctl for the units of the login user.
@@ -116,8 +116,8 @@ const userSystemctlScript = `XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user
 
 // SystemctlCommand returns the argument vector that applies a systemctl verb to an instance's unit. It
 // requires a topology.
-func (sess *Session) SystemctlCommand(verb string, in *topology.Instance) []string {
-	if sess.HasUserUnits() {
+func (v *View) SystemctlCommand(verb string, in *topology.Instance) []string {
+	if v.HasUserUnits() {
 		return []string{"sh", "-c", userSystemctlScript, "sh", verb, in.Unit}
 	}
 

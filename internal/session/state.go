@@ -26,7 +26,7 @@ type StateStorage struct {
 	// tls is used for the commands in hints.
 	tls pdclient.TLSConfig
 	// reported contains the invalid keys, and the path of the local file, once the user was warned of them.
-	reported *sync.Map
+	reported sync.Map
 
 	// preloaded is nil unless [StateStorage.Preload] was called.
 	preloaded atomic.Pointer[preloadedKeys]
@@ -37,9 +37,9 @@ const UndoPrefix = state.UndoPrefix
 
 // UndoRecords returns the earlier settings of the stores that ebb has taken offline, from any machine.
 // A record exists until cancel-offline has completed.
-func (sess *Session) UndoRecords(ctx context.Context) (state.UndoRecords, error) {
+func (c *Conn) UndoRecords(ctx context.Context) (state.UndoRecords, error) {
 	history := make(state.UndoRecords)
-	err := state.Read(ctx, sess.State, UndoPrefix, func(_ string, s state.UndoRecord) {
+	err := state.Read(ctx, c.State, UndoPrefix, func(_ string, s state.UndoRecord) {
 		history[s.StoreID] = s
 	})
 
@@ -106,7 +106,7 @@ func (k *StateStorage) WarnIfLocal() {
 }
 
 // Preload reads all of ebb's keys, so that List needs no further request. List then sees no later write, so Preload
-// is only for a session that reports the state and ends. If the read fails, List returns that error.
+// is only for a command that reports the state and ends. If the read fails, List returns that error.
 func (k *StateStorage) Preload(ctx context.Context) {
 	all := new(preloadedKeys)
 	all.err = k.List(ctx, state.Prefix, func(key string, value []byte) {
@@ -192,16 +192,16 @@ func (k *StateStorage) Swap(ctx context.Context, key string, old, value []byte) 
 	return k.file.Swap(ctx, key, old, value)
 }
 
-// RemovedHosts returns the removed stores and their hosts from the state storage. A successful result
-// is cached. Probes call it concurrently.
+// RemovedHosts returns the removed stores and their hosts from the state storage. A successful result is cached.
 func (sess *Session) RemovedHosts(ctx context.Context) (state.RemovedHosts, error) {
-	if cached := sess.removedHosts.Load(); cached != nil {
+	cache := Cache(sess, func() *atomic.Pointer[state.RemovedHosts] { return new(atomic.Pointer[state.RemovedHosts]) })
+	if cached := cache.Load(); cached != nil {
 		return *cached, nil
 	}
 
 	hosts, err := state.ReadHosts(ctx, sess.State)
 	if err == nil {
-		sess.removedHosts.Store(&hosts)
+		cache.Store(&hosts)
 	}
 
 	return hosts, err

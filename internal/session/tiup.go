@@ -20,7 +20,7 @@ type TiupBusyError struct{ Command tiup.Command }
 func (e *TiupBusyError) Error() string { return e.Command.String() + " is running" }
 
 // CheckTiupIdle returns a [TiupBusyError] of the kind failure.Locked if a tiup command on this machine is changing
-// the cluster, and another error if that is unknown. It is safe for concurrent use.
+// the cluster, and another error if that is unknown.
 func (sess *Session) CheckTiupIdle(ctx context.Context) error {
 	if sess.File == nil || sess.File.ClusterDir() == "" {
 		return nil
@@ -59,7 +59,7 @@ func (sess *Session) checkNotListedByTiup(nodes []topology.Node) error {
 			return failure.InvalidInput.Wrap(
 				fmt.Errorf("tiup cluster %s also lists %s, but ebb would edit only %s; the next tiup cluster reload would fail",
 					name, humanize.AbbreviateList(listed), sess.File.Path),
-				"specify the cluster by name: "+sess.SameCommandOn(name))
+				"specify the cluster by name: "+sess.Options.SameCommandOn(name))
 		}
 	}
 
@@ -68,14 +68,14 @@ func (sess *Session) checkNotListedByTiup(nodes []topology.Node) error {
 
 // isSameCluster reports whether a topology has a PD or a live store of this cluster. The address of a dead store
 // proves nothing, because another cluster can have reused it.
-func (sess *Session) isSameCluster(other *topology.Topology) bool {
-	isLive := func(n topology.Node) bool { return !n.Store.Gone() && sess.Snap.Can(n.Store, cluster.Vote) }
-	return other.SameCluster(sess.Topology) || slices.ContainsFunc(topology.MatchStores(other, sess.Snap.Stores).Nodes, isLive)
+func (v *View) isSameCluster(other *topology.Topology) bool {
+	isLive := func(n topology.Node) bool { return !n.Store.Gone() && v.Snap.Can(n.Store, cluster.Vote) }
+	return other.SameCluster(v.Topology) || slices.ContainsFunc(topology.MatchStores(other, v.Snap.Stores).Nodes, isLive)
 }
 
 // findListed returns the IDs under which another topology of this cluster lists the nodes.
-func (sess *Session) findListed(other *topology.Topology, nodes []topology.Node) (ids []string) {
-	for _, listed := range topology.MatchStores(other, sess.Snap.Stores).Nodes {
+func (v *View) findListed(other *topology.Topology, nodes []topology.Node) (ids []string) {
+	for _, listed := range topology.MatchStores(other, v.Snap.Stores).Nodes {
 		isSame := func(n topology.Node) bool {
 			hasSameID := n.Instance != nil && topology.SameAddress(n.Instance.ID, listed.Instance.ID)
 			hasSameStore := n.Store != nil && listed.Store != nil && n.Store.ID == listed.Store.ID

@@ -13,13 +13,19 @@ import (
 	"ebb/topology/file"
 )
 
-// ReloadTopology replaces Topology with the current contents of the file. It does nothing if there is
-// no file or the file cannot be loaded.
-func (sess *Session) ReloadTopology() {
-	if current := sess.CurrentTopology(); current != nil {
-		sess.Topology, sess.matchedStores, sess.Reopened = current, 0, true
-		sess.dialTopology.Store(current)
+// WithCurrentTopology returns a copy of the session with the current contents of the file. It returns the session
+// itself if there is no file or the file cannot be loaded.
+func (sess *Session) WithCurrentTopology() *Session {
+	current := sess.CurrentTopology()
+	if current == nil {
+		return sess
 	}
+
+	next := sess.With(View{Snap: sess.Snap, Topology: current})
+	next.isReloaded = true
+	sess.dialTopology.Store(current)
+
+	return next
 }
 
 // CurrentTopology returns the current contents of the file, or nil if there is no file or it cannot be loaded.

@@ -9,7 +9,7 @@ import (
 )
 
 // The tiup commands that ebb prints need the name of the cluster, which is not in the file.
-func TestReloadTopologyKeepsClusterName(t *testing.T) {
+func TestCurrentTopologyKeepsClusterName(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("TIUP_HOME", home)
 
@@ -27,8 +27,7 @@ func TestReloadTopologyKeepsClusterName(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	sess := &Session{File: f, Topology: f.Topology}
-	sess.ReloadTopology()
+	sess := (&Session{Conn: new(Conn), File: f}).WithCurrentTopology()
 
 	if got := sess.Topology.ClusterName; got != "trial" {
 		t.Errorf("the name is %q", got)

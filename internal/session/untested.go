@@ -6,16 +6,14 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// noteUntested reports, once per session, the parts of a cluster that ebb was not tested with.
-func (sess *Session) noteUntested(snap *cluster.Snapshot) {
-	if sess.Reopened || sess.hasNotedUntested {
+// noteUntested reports, once per command, the parts of a cluster that ebb was not tested with.
+func (c *Conn) noteUntested(snap *cluster.Snapshot) {
+	if c.hasNotedUntested.Swap(true) {
 		return
 	}
 
-	sess.hasNotedUntested = true
-
 	if snap.KernelType != "" && !strings.EqualFold(snap.KernelType, "classic") {
-		sess.Env.Notef("ebb was not tested on PD's kernel type %q: estimates of size and time may be wrong",
+		c.Env.Notef("ebb was not tested on PD's kernel type %q: estimates of size and time may be wrong",
 			snap.KernelType)
 	}
 
@@ -23,7 +21,7 @@ func (sess *Session) noteUntested(snap *cluster.Snapshot) {
 		return s.Engine() == cluster.UnknownEngine && !s.Gone()
 	})
 	if len(unknown) > 0 {
-		sess.Env.Notef("ebb does not recognize the engine of %s; like PD, it does not count that engine as TiKV",
+		c.Env.Notef("ebb does not recognize the engine of %s; like PD, it does not count that engine as TiKV",
 			cluster.StoresText(cluster.StoreIDs(unknown)))
 	}
 }

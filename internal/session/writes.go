@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"ebb/internal/host/statusapi"
@@ -29,15 +30,15 @@ type writeProbe struct {
 	err error
 }
 
-// ProbeWrites checks on their status ports whether the slow stores in snap still write, and sets Hangs and MayHang.
-// MayHang is also set for a store that fails during a slow probe; an error means that PD could not be asked for those.
-// [Session.Snapshot] includes it.
-func (sess *Session) ProbeWrites(ctx context.Context, snap *cluster.Snapshot) error {
-	began := sess.Env.Now()
-	sess.probeWrites(ctx, snap, cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }))
-	_, err := sess.markDegradedStores(ctx, snap, began)
+// ProbeWrites checks on their status ports whether the slow stores in snap still write. It returns a copy of snap with
+// Hangs and MayHang set. MayHang is also set for a store that fails during a slow probe; an error means that PD could not
+// be asked for those. [Session.ReadOnce] includes it.
+func (sess *Session) ProbeWrites(ctx context.Context, snap *cluster.Snapshot) (*cluster.Snapshot, error) {
+	began, probed := sess.Env.Now(), snap.WithStores(slices.Clone(snap.Stores))
+	sess.probeWrites(ctx, probed, cluster.FilterStores(probed.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }))
+	_, err := sess.markDegradedStores(ctx, probed, began)
 
-	return err
+	return probed, err
 }
 
 func (sess *Session) probeWrites(ctx context.Context, snap *cluster.Snapshot, stores []*cluster.Store) []*writeProbe {
@@ -46,9 +47,8 @@ func (sess *Session) probeWrites(ctx context.Context, snap *cluster.Snapshot, st
 	}
 
 	ids := cluster.StoreIDs(stores)
-	isReopened := sess.Reopened // the timer can outlive this call
 	explanation := time.AfterFunc(probeNoteDelay, func() {
-		if !isReopened && !sess.hasNotedSlowProbe.Swap(true) {
+		if !sess.isReloaded && !sess.hasNotedSlowProbe.Swap(true) {
 			sess.Env.Notef("waiting for slow status ports, to check the writes of %s", cluster.StoresText(ids))
 		}
 	})
@@ -84,8 +84,8 @@ func (sess *Session) probeWrites(ctx context.Context, snap *cluster.Snapshot, st
 	return probes
 }
 
-func (sess *Session) hasWrittenSince(ctx context.Context, s *cluster.Store, before float64) (bool, error) {
-	count, err := sess.Status.Counter(ctx, s.StatusAddress, statusapi.RaftLogWrites)
+func (c *Conn) hasWrittenSince(ctx context.Context, s *cluster.Store, before float64) (bool, error) {
+	count, err := c.Status.Counter(ctx, s.StatusAddress, statusapi.RaftLogWrites)
 	if err == nil && count < before {
 		err = errRestarted
 	}

@@ -411,3 +411,11 @@ func (s *Snapshot) DefaultLimit(engine Engine) StoreLimit {
 
 	return *s.Schedule.DefaultStoreLimit
 }
+
+// WithStores returns a shallow copy of the snapshot that has other stores.
+func (s *Snapshot) WithStores(stores []Store) *Snapshot {
+	other := *s
+	other.Stores = stores
+
+	return &other
+}

@@ -15,9 +15,7 @@ import (
 // auditEntry is the entry of one command in the audit log. It is written before the first change, and
 // again when the command ends. It is safe for concurrent use.
 type auditEntry struct {
-	env    session.Env
-	now    func() time.Time // on PD's clock
-	keys   state.Keys
+	conn   *session.Conn
 	reason string
 
 	// mu guards the fields below. It is held during requests, and a wait for a sync.Mutex would stop the clock
@@ -47,7 +45,7 @@ func (a *auditEntry) begin(ctx context.Context, name, target string, stores Stor
 		return nil
 	}
 
-	holder := state.NewHolder(name, a.env.Actor, a.env.PID, a.now())
+	holder := state.NewHolder(name, a.conn.Env.Actor, a.conn.Env.PID, a.conn.Now())
 	if next := a.holder.Since.Add(time.Millisecond); holder.Since.Before(next) { // the ID must differ from that of the last entry
 		holder.Since = next
 	}
@@ -55,7 +53,7 @@ func (a *auditEntry) begin(ctx context.Context, name, target string, stores Stor
 	operation := state.NewOperation(holder, refs)
 	operation.Job, operation.Reason, operation.TargetPhase = jobID, a.reason, target
 
-	running, release, err := operation.Begin(ctx, a.keys, holder)
+	running, release, err := operation.Begin(ctx, a.conn.State, holder)
 
 	switch {
 	case err != nil && a.changed:
@@ -82,7 +80,7 @@ func (a *auditEntry) keepRunning(ctx context.Context) {
 	a.release()
 	a.release = func() {}
 
-	if running, release, err := a.operation.Begin(ctx, a.keys, a.holder); err == nil { // else the next pass tries again
+	if running, release, err := a.operation.Begin(ctx, a.conn.State, a.holder); err == nil { // else the next pass tries again
 		a.running, a.release = running, release
 	}
 }
@@ -150,8 +148,8 @@ func (r *Reconciler) Close(ctx context.Context, result string, cause error) {
 	ctx, end := CleanupContext(ctx)
 	defer end()
 
-	if err := a.operation.End(ctx, a.keys, a.now(), result, cause); err != nil {
-		a.env.Warnf("ebb audit will not show the result of this command: %v", err)
+	if err := a.operation.End(ctx, a.conn.State, a.conn.Now(), result, cause); err != nil {
+		a.conn.Env.Warnf("ebb audit will not show the result of this command: %v", err)
 	}
 
 	a.release()

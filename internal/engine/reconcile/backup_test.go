@@ -8,7 +8,7 @@ import (
 
 func TestBackup(t *testing.T) {
 	runInWorld(t, "is required", func(w *world) {
-		_, err := reconcile.New(w.ctx, reconcile.Config{Open: w.open, Frontend: w})
+		_, err := reconcile.New(w.ctx, nil, reconcile.Config{Frontend: w})
 		w.wantError(err, "Config.Backup is not set")
 	})
 

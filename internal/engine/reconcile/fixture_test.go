@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -124,7 +123,7 @@ func eventsOf[E reconcile.Event](w *world) (found []E) {
 	return found
 }
 
-func (w *world) open(ctx context.Context, _ *session.Session) (*session.Session, error) {
+func (w *world) open() *session.Session {
 	sess, err := session.Open(session.Env{
 		Now:   time.Now,
 		Sleep: pdclient.Sleep,
@@ -133,23 +132,24 @@ func (w *world) open(ctx context.Context, _ *session.Session) (*session.Session,
 			config.Transport = w.pd
 			return pdclient.New(config)
 		},
-		Notifier:        w,
-		Log:             slog.New(slog.DiscardHandler),
-		PinnedClusterID: new(atomic.Uint64),
-		Actor:           "alice@ops",
-		PID:             1,
-		StateDir:        w.stateDir,
+		Notifier: w,
+		Log:      slog.New(slog.DiscardHandler),
+		Actor:    "alice@ops",
+		PID:      1,
+		StateDir: w.stateDir,
 	}, session.Options{PDEndpoints: w.pd.URLs()})
-	if err != nil {
-		return nil, err
-	}
+	w.must(err)
 
-	return sess, sess.Refresh(ctx)
+	return sess
+}
+
+func read(ctx context.Context, sess *session.Session) (*session.Session, error) {
+	return sess.Read(ctx)
 }
 
 // load opens a session, and reads the jobs.
 func (w *world) load() (*session.Session, *reconcile.Jobs) {
-	sess, err := w.open(w.Context(), nil)
+	sess, err := w.open().Read(w.Context())
 	w.must(err)
 
 	jobs, err := reconcile.LoadJobs(w.Context(), sess)
@@ -161,12 +161,12 @@ func (w *world) load() (*session.Session, *reconcile.Jobs) {
 // run runs an operation as a command with "-N ids" does.
 func (w *world) run(op reconcile.Operation, ids ...cluster.StoreID) error {
 	config := w.config
-	config.Open, config.Frontend, config.Backup = w.open, w, w
+	config.Read, config.Frontend, config.Backup = read, w, w
 	config.SameCommand = func(nodes []string, options ...advice.Option) string {
 		return fmt.Sprint("ebb scale-in ", nodes, options)
 	}
 
-	r, err := reconcile.New(w.ctx, config)
+	r, err := reconcile.New(w.ctx, w.open(), config)
 	w.must(err)
 
 	defer r.Close(w.Context(), "ok", nil)

@@ -47,8 +47,8 @@ type limitRunner struct {
 	unmetSince map[cluster.StoreID]time.Time
 }
 
-func newLimitRunner(sh *shared, sess *session.Session) *limitRunner {
-	config := sess.LimitsConfig()
+func newLimitRunner(sh *shared, conn *session.Conn) *limitRunner {
+	config := conn.LimitsConfig()
 	config.Warn, config.OnlyLifts = sh.warnOnce, sh.config.Limits == LiftsLimits
 
 	return &limitRunner{shared: sh, controller: limits.NewController(config)}

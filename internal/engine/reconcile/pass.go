@@ -14,7 +14,7 @@ import (
 // Pass is the view that one task has of one pass of the reconciler. It belongs to that task, and is valid until the
 // task returns.
 type Pass struct {
-	// Session belongs to this task while it runs.
+	// Session is the latest one of this task. Only [Pass.Adopt] replaces it.
 	Session *session.Session
 	// Stores are those that the task is due for.
 	Stores Stores
@@ -43,14 +43,47 @@ func (p *Pass) close() {
 	}
 }
 
-// HostCluster returns the cluster with its hosts. The connections last until the task returns.
-// See [session.Session.HostCluster] for the error.
-func (p *Pass) HostCluster(ctx context.Context, ssh *session.SSHOptions) (*host.Cluster, error) {
-	if p.dialer == nil && p.Session.Topology != nil {
-		p.dialer = p.Session.Env.Hosts(p.Session, ssh)
+// Adopt makes a newer session that of the task. In the foreground, later tasks get it too.
+func (p *Pass) Adopt(sess *session.Session) {
+	p.Session = sess
+
+	if p.foreground != nil {
+		p.foreground.session = sess
+	}
+}
+
+// Reload adopts a session that has read the topology and PD again. After an error, the session stays as it was.
+func (p *Pass) Reload(ctx context.Context) error {
+	sess, err := p.Session.Reload()
+	if err == nil {
+		sess, err = p.shared.config.Read(ctx, sess)
 	}
 
-	site, err := p.Session.HostCluster(ctx, p.dialer, ssh)
+	if err == nil {
+		p.Adopt(sess)
+	}
+
+	return err
+}
+
+// Refresh is like Reload, but reads only PD.
+func (p *Pass) Refresh(ctx context.Context) error {
+	sess, err := p.Session.Read(ctx)
+	if err == nil {
+		p.Adopt(sess)
+	}
+
+	return err
+}
+
+// HostCluster returns the cluster with its hosts. The connections last until the task returns.
+// See [session.Session.HostCluster] for the error.
+func (p *Pass) HostCluster(ctx context.Context) (*host.Cluster, error) {
+	if p.dialer == nil && p.Session.Topology != nil {
+		p.dialer = p.Session.Env.Hosts(p.Session, &p.Session.Options.SSH)
+	}
+
+	site, err := p.Session.HostCluster(ctx, p.dialer)
 	site.Reason = p.ledger.reason()
 	site.Notify = p.Session.Env.ProgressOnce
 

@@ -18,9 +18,8 @@ import (
 
 // Config has the dependencies of a reconciler.
 type Config struct {
-	// Open opens a session and reads the cluster. previous is nil for the first session; a later one
-	// must be for the same cluster. It must be safe for concurrent use.
-	Open     func(ctx context.Context, previous *session.Session) (*session.Session, error)
+	// Read returns the session with a snapshot, for one that has just loaded its topology. It must be safe for concurrent use.
+	Read     func(context.Context, *session.Session) (*session.Session, error)
 	Frontend Frontend
 	// Backup is required, also for a dry run.
 	Backup Backup
@@ -30,8 +29,6 @@ type Config struct {
 	Digest string
 	// Overrides are the values of --override.
 	Overrides []string
-	// SSHFlags is the result of [session.SSHOptions.Flags] for the command.
-	SSHFlags string
 	// SameCommand returns the command line with options in place of --yes, --digest and --dry-run. Unless nodes is nil,
 	// it also replaces the values of -N.
 	SameCommand func(nodes []string, options ...advice.Option) string
@@ -115,28 +112,29 @@ type shared struct {
 	tiupDeadlines sync.Map
 }
 
-// New opens a session and returns a reconciler for its cluster. Call [Reconciler.Close] at the end.
-func New(ctx context.Context, config Config) (*Reconciler, error) {
+// New reads the cluster of a session that was just opened, and returns a reconciler for it.
+// Call [Reconciler.Close] at the end.
+func New(ctx context.Context, sess *session.Session, config Config) (*Reconciler, error) {
 	if config.Backup == nil {
 		return nil, errors.New("create the reconciler: Config.Backup is not set")
 	}
 
-	sess, err := config.Open(ctx, nil)
+	sess, err := config.Read(ctx, sess)
 	if err != nil {
 		return nil, err
 	}
 
 	sh := &shared{
 		config:   config,
-		env:      new(sess.Env),
-		audit:    &auditEntry{mu: semaphore.NewWeighted(1), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
+		env:      &sess.Env,
+		audit:    &auditEntry{mu: semaphore.NewWeighted(1), conn: sess.Conn, reason: config.Reason},
 		lockTurn: semaphore.NewWeighted(1),
 	}
-	sh.limits = newLimitRunner(sh, sess)
+	sh.limits = newLimitRunner(sh, sess.Conn)
 
 	r := &Reconciler{shared: sh, env: sh.env, session: sess, advisor: advisor{
 		clusterArgs: sess.ClusterArgs,
-		sshFlags:    config.SSHFlags,
+		sshFlags:    sess.Options.SSH.Flags(),
 		sameCommand: config.SameCommand,
 		needsYes:    !config.Interactive && !config.DryRun,
 	}}
@@ -148,21 +146,14 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 // Session returns the latest session.
 func (r *Reconciler) Session() *session.Session { return r.session }
 
-// Env returns the environment of all sessions, which receives the messages for the user. It is safe for concurrent use.
+// Env returns the environment of the command, which receives the messages for the user. It is safe for concurrent use.
 func (r *Reconciler) Env() *session.Env { return r.env }
 
-// Reopen replaces the session with a new one.
-func (r *Reconciler) Reopen(ctx context.Context) error {
-	sess, err := r.shared.config.Open(ctx, r.session)
-	if err != nil {
-		return err
-	}
+// Reload replaces the session with one that has read the topology and PD again.
+func (r *Reconciler) Reload(ctx context.Context) error { return r.newPass(nil).Reload(ctx) }
 
-	r.session.PD.Close() // an unattended run would keep the idle connections of each retry
-	r.session = sess
-
-	return nil
-}
+// Refresh is like Reload, but reads only PD.
+func (r *Reconciler) Refresh(ctx context.Context) error { return r.newPass(nil).Refresh(ctx) }
 
 // IsDryRun reports whether plans are only shown.
 func (r *Reconciler) IsDryRun() bool { return r.shared.config.DryRun }
@@ -421,13 +412,13 @@ func (r *Reconciler) runTask(ctx context.Context, task Task, stores Stores) Resu
 	p.foreground = nil
 
 	if r.shared.config.DetachAfter == 0 {
-		return p.runInOwnSession(ctx, task)
+		return p.runInBackground(ctx, task)
 	}
 
 	r.ledger.update(stores, func(s *Store) { s.Busy = true })
 
 	finished := make(chan Result, 1)
-	go func() { finished <- p.runInOwnSession(ctx, task) }()
+	go func() { finished <- p.runInBackground(ctx, task) }()
 
 	select {
 	case result := <-finished:
@@ -453,7 +444,7 @@ func (r *Reconciler) finishDetached(ctx context.Context, f finishedTask) error {
 
 func (r *Reconciler) runInForeground(ctx context.Context, task Task, stores Stores) Result {
 	if task.Refresh {
-		if err := r.Reopen(ctx); err != nil {
+		if err := r.Reload(ctx); err != nil {
 			return Retry(err)
 		}
 
@@ -467,20 +458,16 @@ func (r *Reconciler) runInForeground(ctx context.Context, task Task, stores Stor
 	return r.newPass(stores).run(ctx, task)
 }
 
-func (p *Pass) runInOwnSession(ctx context.Context, task Task) Result {
+func (p *Pass) runInBackground(ctx context.Context, task Task) Result {
 	if err := p.AwaitTiup(ctx); err != nil {
 		return Retry(err)
 	}
 
-	sess, err := p.shared.config.Open(ctx, p.Session)
-	if err != nil {
+	if err := p.Reload(ctx); err != nil {
 		return Retry(err)
 	}
-	defer sess.PD.Close()
 
-	p.Session = sess
-
-	if p.Stores = p.ledger.resolve(sess, p.Stores); len(p.Stores) == 0 {
+	if p.Stores = p.ledger.resolve(p.Session, p.Stores); len(p.Stores) == 0 {
 		return Done()
 	}
 

@@ -17,7 +17,7 @@ import (
 
 // An advisor builds the commands with which an operator continues. It is a value, and is safe for concurrent use.
 type advisor struct {
-	// clusterArgs name the cluster. sshFlags and sameCommand are those of [Config].
+	// clusterArgs and sshFlags select the cluster and the login. sameCommand is that of [Config].
 	clusterArgs string
 	sshFlags    string
 	sameCommand func(nodes []string, options ...advice.Option) string

@@ -89,7 +89,7 @@ func (r *Reconciler) awaitResume(ctx context.Context) error {
 		}
 	}
 
-	if err := r.Reopen(ctx); err != nil {
+	if err := r.Reload(ctx); err != nil {
 		return err
 	}
 

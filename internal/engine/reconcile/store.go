@@ -18,7 +18,7 @@ import (
 type Store struct {
 	// ID stays the same when PD drops its record. It is 0 for a node that PD had no record of.
 	ID cluster.StoreID
-	// Node is from the latest session that was opened for the store.
+	// Node is from the latest session that was read for the store.
 	Node  topology.Node
 	Phase job.Phase
 	// Err is why the last attempt failed; nil if it did not.

@@ -46,7 +46,7 @@ type Task struct {
 	// The reconciler leaves out stores that are waiting for a retry or are busy in the background.
 	Due func(Stores) Stores
 	Run func(context.Context, *Pass) Result
-	// Refresh gives the task a new session, which reads the topology and PD again.
+	// Refresh gives the task a session that has just read the topology and PD.
 	Refresh bool
 	Mode    Mode
 }

@@ -33,7 +33,7 @@ func (r *Reconciler) AwaitTiup(ctx context.Context) error {
 		return err
 	}
 
-	return r.Reopen(ctx)
+	return r.Reload(ctx)
 }
 
 // AwaitTiup waits until no tiup command on this machine is changing the cluster. It returns an error at the

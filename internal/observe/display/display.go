@@ -59,12 +59,12 @@ type Inventory struct {
 
 // Collect queries PD and probes the other components concurrently. If PD cannot be read, it returns
 // the error together with an inventory of the topology. If only the jobs cannot be read, the inventory lacks only
-// them. It preloads the state storage and hurries the probes, so the session must not be used for checks or changes
-// afterwards.
-func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
+// them. It preloads the state storage, so the command must make no check or change afterwards. The returned session has
+// the snapshot, if there is one.
+func Collect(ctx context.Context, sess *session.Session) (*Inventory, *session.Session, error) {
 	inv := &Inventory{Cluster: sess.Name(), ClusterArgs: sess.ClusterArgs, Topology: sess.Topology}
 	inv.PortOpen = make(map[string]bool)
-	sess.IsHurried = true
+	unread := sess.ForDisplay()
 
 	var (
 		mu sync.Mutex
@@ -80,7 +80,7 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 		}
 
 		wg.Go(func() {
-			state := sess.ProbePort(ctx, topology.JoinHostPort(in.Host, in.Port))
+			state := unread.ProbePort(ctx, topology.JoinHostPort(in.Host, in.Port))
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -91,20 +91,20 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 		})
 	}
 
-	snap, err := sess.SnapshotForDisplay(ctx)
+	sess, err := unread.ReadOnce(ctx)
 	if err != nil {
-		inv.Match = topology.MatchStores(sess.Topology, nil)
-		return inv, err
+		inv.Match = topology.MatchStores(unread.Topology, nil)
+		return inv, unread, err
 	}
 
-	sess.Snap = snap
+	snap := sess.Snap
 	wg.Go(func() { inv.Probe = probe.PDMembers(ctx, sess, snap) })
 	wg.Go(func() { inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, sess.PD, snap) })
 	wg.Go(func() { inv.Hosts = probe.InspectSilentStores(ctx, sess, snap) })
 
 	sess.State.Preload(ctx)
 
-	inv.Snapshot, inv.Match = snap, topology.MatchStores(sess.Topology, snap.Stores)
+	inv.Snapshot, inv.Topology, inv.Match = snap, sess.Topology, *sess.Match(snap)
 	inv.Limits = sess.Limits(ctx, snap)
 	inv.Leaving = scaleInProgress(ctx, sess, inv.Limits)
 	inv.Removed = readRemovedHosts(ctx, sess)
@@ -113,7 +113,7 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 
 	inv.Replicas = countReplicas(ctx, sess, inv.Leaving.Report)
 
-	return inv, err
+	return inv, sess, err
 }
 
 // countReplicas returns the count of the diagnosis, which can be nil, or else makes one. It returns nil without a

@@ -25,10 +25,8 @@ const (
 // then inspects the hosts of silent stores, and reports each as it responds. It reports nothing if it finds
 // no fault. The lines recommend no change. report must be safe for concurrent use.
 //
-// It opens a session of its own and prints nothing else, so that it can run concurrently with a complete diagnosis.
-func ReportPreliminary(
-	ctx context.Context, env session.Env, opts session.Options, ssh session.SSHOptions, report func(line string),
-) error {
+// It opens a connection with shorter timeouts and prints nothing else, so that it can run concurrently with a complete diagnosis.
+func ReportPreliminary(ctx context.Context, env session.Env, opts session.Options, report func(line string)) error {
 	newPD := env.NewPD
 	env.Notifier, env.OnSlowPD = discardNotifier{}, nil
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
@@ -41,7 +39,6 @@ func ReportPreliminary(
 		return err
 	}
 
-	sess.SSH = ssh
 	reportProcess := func(id cluster.StoreID, p liveness.Process) {
 		if line := diagnose.DescribeProcess(id, p); line != "" && ctx.Err() == nil {
 			report(line)

@@ -36,10 +36,9 @@ func newTestEnv(t *testing.T, transport roundTripFunc) session.Env {
 			config.Transport = transport
 			return pdclient.New(config)
 		},
-		Notifier:        discardNotifier{},
-		Log:             slog.New(slog.DiscardHandler),
-		PinnedClusterID: new(atomic.Uint64),
-		StateDir:        t.TempDir(),
+		Notifier: discardNotifier{},
+		Log:      slog.New(slog.DiscardHandler),
+		StateDir: t.TempDir(),
 	}
 }
 
@@ -87,7 +86,7 @@ func TestPreliminaryReportsPDOutage(t *testing.T) {
 				}
 
 				// The snapshot fails in some of the cases.
-				_ = ReportPreliminary(t.Context(), env, opts, session.SSHOptions{}, func(line string) { got = append(got, line) })
+				_ = ReportPreliminary(t.Context(), env, opts, func(line string) { got = append(got, line) })
 
 				if !slices.Equal(got, want) {
 					t.Errorf("got %q, want %q", got, want)
@@ -114,7 +113,7 @@ func TestPreliminaryIgnoresDroppedWrite(t *testing.T) {
 
 		opts := session.Options{PDEndpoints: pd.URLs()}
 
-		err := ReportPreliminary(t.Context(), env, opts, session.SSHOptions{}, func(line string) { t.Errorf("reported %q", line) })
+		err := ReportPreliminary(t.Context(), env, opts, func(line string) { t.Errorf("reported %q", line) })
 		if err != nil || !isDropped.Load() {
 			t.Errorf("error: %v; a write was dropped: %t", err, isDropped.Load())
 		}

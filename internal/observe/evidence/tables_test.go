@@ -43,7 +43,7 @@ func sessionWithTiDBServers(t *testing.T, handlers ...http.HandlerFunc) *session
 		t.Fatal(err)
 	}
 
-	return &session.Session{Topology: topo}
+	return &session.Session{Conn: new(session.Conn), View: session.View{Topology: topo}}
 }
 
 func TestTableNames(t *testing.T) {

@@ -79,7 +79,7 @@ func StreamSilentStores(
 
 	var dialer session.Dialer
 	if sess.Topology != nil {
-		dialer = inspectionDialer(sess, sess.SSH)
+		dialer = inspectionDialer(sess, !sess.Options.Mutating) // a prompt would hold up a job
 		defer dialer.Close()
 	}
 
@@ -115,9 +115,7 @@ func StreamSilentStores(
 
 // InspectUnjoinedNodes inspects the hosts of those nodes that PD has no record of, and that are not marked as
 // offline. The process of a node whose host cannot be reached has Err set. The result is never nil.
-func InspectUnjoinedNodes(
-	ctx context.Context, sess *session.Session, nodes []topology.Node, ssh session.SSHOptions,
-) []liveness.UnjoinedNode {
+func InspectUnjoinedNodes(ctx context.Context, sess *session.Session, nodes []topology.Node) []liveness.UnjoinedNode {
 	nodes = lists.Where(nodes, func(n topology.Node) bool {
 		return n.Missing() && n.Instance.Role.IsStore() && !n.Instance.Offline
 	})
@@ -125,7 +123,7 @@ func InspectUnjoinedNodes(
 		return []liveness.UnjoinedNode{}
 	}
 
-	dialer := inspectionDialer(sess, ssh)
+	dialer := inspectionDialer(sess, true)
 	defer dialer.Close()
 
 	return parallel.Map(nodes, func(n topology.Node) liveness.UnjoinedNode {
@@ -134,7 +132,9 @@ func InspectUnjoinedNodes(
 }
 
 // inspectionDialer returns a quiet dialer with a short timeout, for an inspection that only explains a fault.
-func inspectionDialer(sess *session.Session, opts session.SSHOptions) session.Dialer {
+func inspectionDialer(sess *session.Session, mayPrompt bool) session.Dialer {
+	opts := sess.Options.SSH
+	opts.MayPrompt = opts.MayPrompt && mayPrompt
 	opts.ConnectTimeout = min(cmp.Or(opts.ConnectTimeout, inspectTimeout), inspectTimeout)
 	opts.Quiet = true
 
@@ -151,7 +151,7 @@ func inspectProcess(
 		}
 	}
 
-	if sess.IsHurried && isHostSilent(ctx, sess, in) {
+	if sess.IsHurried() && isHostSilent(ctx, sess, in) {
 		return liveness.Process{Name: in.ManageHost, Unit: in.Unit, Err: fmt.Sprint("no response within ", session.HurriedDialTimeout)}
 	}
 

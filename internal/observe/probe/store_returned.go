@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"ebb/internal/analysis/advice"
@@ -26,8 +27,10 @@ const (
 	contradictionInterval = 3 * time.Second
 )
 
-// returnedCache is the result of ReturnedStores in a session. leaders is nil until there is one.
-type returnedCache struct{ leaders map[cluster.StoreID]int }
+// returnedCache is the result of ReturnedStores in a session.
+type returnedCache struct {
+	leaders atomic.Pointer[map[cluster.StoreID]int]
+}
 
 // ReturnedStores finds removed stores that are running again with their old data: those whose removal
 // is on record, and those that keep claiming to lead Regions for which PD has other leaders. The map
@@ -35,11 +38,14 @@ type returnedCache struct{ leaders map[cluster.StoreID]int }
 // contradictionWindow. A store that cannot be read is omitted. The result is cached.
 func ReturnedStores(ctx context.Context, sess *session.Session) map[cluster.StoreID]int {
 	cache := session.Cache(sess, func() *returnedCache { return new(returnedCache) })
-	if cache.leaders == nil {
-		cache.leaders = findReturnedStores(ctx, sess, false)
+	if cached := cache.leaders.Load(); cached != nil && *cached != nil {
+		return *cached
 	}
 
-	return cache.leaders
+	leaders := findReturnedStores(ctx, sess, false)
+	cache.leaders.Store(&leaders)
+
+	return leaders
 }
 
 // findReturnedStores implements [ReturnedStores]. If needsRecord is set, it queries only the stores whose removal is

@@ -236,9 +236,10 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		ids := lists.Where(ids, func(id cluster.StoreID) bool { return len(c.late.WithID(id)) == 0 })
 
 		p.Advance(job.Cancelled, p.Stores) // reportLate corrects the outcome of the others
-		sampling.SampleStores(&sess.Env, string(progress.PhaseUpAgain), sess.Snap, ids)
+		snap := p.Session.Snap             // the recheck has read it
+		sampling.SampleStores(&sess.Env, string(progress.PhaseUpAgain), snap, ids)
 
-		isComplete := c.unstored == nil && sess.Snap.Unread[cluster.FieldEvictLeader] == nil
+		isComplete := c.unstored == nil && snap.Unread[cluster.FieldEvictLeader] == nil
 		if plan.PendingSteps() == 0 || !isComplete {
 			return nil // the same command can still need the undo records
 		}
@@ -318,9 +319,12 @@ func (c *canceller) replan(ctx context.Context, p *reconcile.Pass) (*change.Plan
 		return nil, err
 	}
 
-	if sess.Snap = snap; sess.File != nil && sess.File.Reload() == nil {
-		sess.ReloadTopology()
+	sess = sess.With(session.View{Snap: snap, Topology: sess.Topology})
+	if sess.File != nil && sess.File.Reload() == nil {
+		sess = sess.WithCurrentTopology()
 	}
+
+	p.Adopt(sess)
 
 	jobs, err := reconcile.LoadJobs(ctx, sess)
 	if err != nil {

@@ -48,12 +48,12 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 	}
 
 	// The snapshot of the session is from before the wait.
-	snap := *sess.Snap
+	snap := sess.Snap
 	if stores, _, err := sess.PD.Stores(ctx); err == nil {
-		snap.Stores = stores
+		snap = snap.WithStores(stores)
 	}
 
-	works := jobview.Works(ctx, sess, &snap)
+	works := jobview.Works(ctx, sess, snap)
 
 	for _, rebuild := range works.Rebuilds(sess.ClusterArgs) {
 		if slices.Contains(ids, rebuild.StoreID) && rebuild.NewStoreID == 0 {

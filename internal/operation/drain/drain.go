@@ -297,25 +297,25 @@ const (
 // diagnose refreshes the diagnosis of the leaving stores if it is due. Errors are retried with the next
 // diagnosis.
 func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, latest *cluster.Snapshot) {
-	sess := p.Session
+	env := &p.Session.Env
 	leaving := slices.DeleteFunc(cluster.LeavingStores(latest), func(id cluster.StoreID) bool { return !m.watch.Has(id) })
 
-	started := sess.Env.Now()
+	started := env.Now()
 	if len(leaving) == 0 || started.Before(m.nextDiagnosis) {
 		return
 	}
 
 	defer func() {
-		now := sess.Env.Now()
+		now := env.Now()
 		m.nextDiagnosis = now.Add(max(minDiagnosisInterval, diagnosisDelayFactor*now.Sub(started)))
 	}()
 
-	sess.ReloadTopology() // this command can have edited it
-
-	snap, err := sess.Snapshot(ctx)
+	sess, err := p.Session.WithCurrentTopology().ReadOnce(ctx) // this command can have edited the topology
 	if err != nil {
 		return
 	}
+
+	snap := sess.Snap
 
 	report, err := evidence.Diagnose(ctx, sess, snap, diagnose.CollectOptions{Stores: leaving})
 	if err != nil {

@@ -33,7 +33,6 @@ type Options struct {
 	Hook  Hook
 	// Window is how long heartbeats are observed. It must be at least MinWindow.
 	Window time.Duration
-	SSH    *session.SSHOptions
 	// Reporter must be set.
 	Reporter Reporter
 }
@@ -118,7 +117,7 @@ func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 // NewFencer connects the fencing of the stores of a pass with the session.
 func (o *Options) NewFencer(ctx context.Context, p *reconcile.Pass, operation string) *Fencer {
 	sess := p.Session
-	hostCluster, _ := p.HostCluster(ctx, o.SSH) // without the stored hosts, PD's record locates a removed store
+	hostCluster, _ := p.HostCluster(ctx) // without the stored hosts, PD's record locates a removed store
 
 	return &Fencer{
 		Cluster:       hostCluster,

@@ -674,9 +674,9 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 			setup: func(f *fixture) {
 				f.AllStores[1], *f.Store = clustertest.TiKV(2), clustertest.TiKV(4)
 				f.Store.Hangs = true
-				f.ProbeWrites = func(_ context.Context, snap *cluster.Snapshot) error {
+				f.ProbeWrites = func(_ context.Context, snap *cluster.Snapshot) (*cluster.Snapshot, error) {
 					snap.Store(2).MayHang = true
-					return nil
+					return snap, nil
 				}
 			},
 			outcome: "ALIVE",

@@ -41,8 +41,8 @@ type Fencer struct {
 	LiveAddresses []string
 	// DialDirectly is like Dial, but does not try manage_host.
 	DialDirectly func(ctx context.Context, address string) host.PortState
-	// ProbeWrites marks the stores in a snapshot whose disks hang or may hang.
-	ProbeWrites func(ctx context.Context, snap *cluster.Snapshot) error
+	// ProbeWrites returns a copy of a snapshot that marks the stores whose disks hang or may hang.
+	ProbeWrites func(context.Context, *cluster.Snapshot) (*cluster.Snapshot, error)
 
 	// Hook is the name of the program that powers off unreachable machines, or empty. SwitchOff runs it.
 	Hook      string

@@ -102,7 +102,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 func (f *Fencer) recheckMajority(ctx context.Context, fences, hooked []*Store) []finding.Finding {
 	snap, err := f.Cluster.Request.PD.Snapshot(ctx)
 	if err == nil {
-		err = f.ProbeWrites(ctx, snap)
+		snap, err = f.ProbeWrites(ctx, snap)
 	}
 
 	if err == nil && hooked != nil {

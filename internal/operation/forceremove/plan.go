@@ -243,11 +243,12 @@ func (p *planner) recheckBeforeDelete(ctx context.Context) error {
 		return err
 	}
 
-	if err := p.fencer.ProbeWrites(ctx, p.builder.Snap); err != nil {
+	snap, err := p.fencer.ProbeWrites(ctx, p.builder.Snap)
+	if err != nil {
 		return err
 	}
 
-	losses := p.fencer.Losses(ctx, p.builder.Snap, p.builder.Plan.StoreIDs(), cluster.EvaluateLoss)
+	losses := p.fencer.Losses(ctx, snap, p.builder.Plan.StoreIDs(), cluster.EvaluateLoss)
 	findings := losses.Findings(advice.Text("start one of the dead stores"))
 	preflight.AcceptRisks(findings, p.cluster.Request.Risks)
 
@@ -257,7 +258,7 @@ func (p *planner) recheckBeforeDelete(ctx context.Context) error {
 	}
 
 	for _, one := range p.pending {
-		if err := one.CheckCleared(p.builder.Snap.Store(one.StoreID), now.Stores[one.StoreID]); err != nil {
+		if err := one.CheckCleared(snap.Store(one.StoreID), now.Stores[one.StoreID]); err != nil {
 			return err
 		}
 	}

@@ -232,7 +232,7 @@ func (b *rebuild) planOnHost(ctx context.Context, p *reconcile.Pass, willFence b
 		return plan, nil
 	}
 
-	onHost, err := prune.PlanRebuild(ctx, p, b.Fence.SSH, b.request.Command.Overrides, willFence)
+	onHost, err := prune.PlanRebuild(ctx, p, b.request.Command.Overrides, willFence)
 	if err != nil {
 		return nil, err
 	}
@@ -280,7 +280,7 @@ func (b *rebuild) checkUnneeded(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	fencer := b.Fence.NewFencer(ctx, p, change.OpForceRemove)
-	if err := fencer.ProbeWrites(ctx, snap); err != nil {
+	if snap, err = fencer.ProbeWrites(ctx, snap); err != nil {
 		return err
 	}
 
@@ -331,7 +331,7 @@ func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
 	b.result.NewStoreID = b.successor.ID
 	p.Session.Env.Progressf("store %d has registered in place of store %d", b.successor.ID, old.ID)
 
-	hostCluster, err := p.HostCluster(ctx, b.Fence.SSH)
+	hostCluster, err := p.HostCluster(ctx)
 	if err != nil || hostCluster.Removed.Of(p.Stores[0].ID).Abandoned {
 		return err
 	}

@@ -280,7 +280,7 @@ func (o *removal) removeNodes(ctx context.Context, p *reconcile.Pass) error {
 		return err
 	}
 
-	hostCluster, _ := p.HostCluster(ctx, o.Fence.SSH) // the nodes are in the topology, so they need no stored hosts
+	hostCluster, _ := p.HostCluster(ctx) // the nodes are in the topology, so they need no stored hosts
 
 	// The job can have been narrowed, and a new node can need the exporters of a host.
 	targets := o.targets.narrow(new(p.Spec()), listTargets(hostCluster, file.Topology, o.selectMonitored(hostCluster.Topology)))

@@ -20,9 +20,11 @@ type ids = []cluster.StoreID
 
 // newSurvey returns a survey of a cluster in which stores 1 to 3 are Up, 4 is dead, 5 is Offline and 9 is Tombstone.
 func newSurvey(opts Options) *Survey {
-	return &Survey{opts: opts, sess: new(session.Session), snap: clustertest.Snapshot(
+	snap := clustertest.Snapshot(
 		clustertest.TiKV(1), clustertest.TiKV(2), clustertest.TiKV(3), clustertest.TiKV(4, clustertest.Dead),
-		clustertest.TiKV(5, clustertest.Offline), clustertest.TiKV(9, clustertest.Tombstone))}
+		clustertest.TiKV(5, clustertest.Offline), clustertest.TiKV(9, clustertest.Tombstone))
+
+	return &Survey{opts: opts, sess: &session.Session{Conn: new(session.Conn), View: session.View{Snap: snap}}}
 }
 
 func TestPlanRemovesOnlyAllowedVerdicts(t *testing.T) {
@@ -99,7 +101,7 @@ type fakeRemover struct {
 func (f fakeRemover) Latest(context.Context) (operators.Evaluator, error) {
 	gone := []operators.RemovedStore{{ID: 9, State: cluster.StateTombstone, Running: f.isRunning}}
 	e := operators.Evaluator{Gone: gone}
-	err := e.SetSnapshot(newSurvey(Options{}).snap)
+	err := e.SetSnapshot(newSurvey(Options{}).sess.Snap)
 
 	return e, err
 }

@@ -79,7 +79,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	defer end()
 
 	s.stats = new(cluster.RegionStats) // the earlier counts include the removed peers
-	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.snap, s.stats, s.sess.ClusterArgs); f != nil {
+	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.sess.Snap, s.stats, s.sess.ClusterArgs); f != nil {
 		r.Env().Remarkf("%s", f.Summary)
 		r.Env().NextStepf("%s", f.Hint())
 	}
@@ -119,7 +119,7 @@ func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int
 }
 
 func (s *Survey) planRemoval(includeWait bool) Plan {
-	plan := Plan{Plan: change.NewPlan(OpApply, s.snap), Consequences: s.describeConsequences()}
+	plan := Plan{Plan: change.NewPlan(OpApply, s.sess.Snap), Consequences: s.describeConsequences()}
 	plan.Concurrency = concurrentRemovals
 	plan.View.Activity = "removing the orphan peers"
 
@@ -146,7 +146,7 @@ func (s *Survey) describeConsequences() string {
 			"The majority is counted without them. "
 	}
 
-	if why := s.snap.SchedulingStopReason(); why != "" {
+	if why := s.sess.Snap.SchedulingStopReason(); why != "" {
 		return text + "PD will not add new replicas: " + why + "."
 	}
 
@@ -183,16 +183,16 @@ func (r *remover) Latest(ctx context.Context) (operators.Evaluator, error) {
 
 	started := now()
 
-	snap, err := s.sess.Snapshot(ctx)
+	sess, err := s.sess.ReadOnce(ctx)
 	if err != nil {
 		return s.evaluator, err
 	}
 
-	if err := s.evaluator.SetSnapshot(snap); err != nil {
+	if err := s.evaluator.SetSnapshot(sess.Snap); err != nil {
 		return s.evaluator, err
 	}
 
-	s.snap, r.readAt = snap, started
+	s.sess, r.readAt = sess, started
 
 	return s.evaluator, nil
 }

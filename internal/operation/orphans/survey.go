@@ -61,7 +61,6 @@ type Survey struct {
 
 	opts      Options
 	sess      *session.Session
-	snap      *cluster.Snapshot
 	stats     *cluster.RegionStats
 	evaluator operators.Evaluator
 	// applyCommand is the command that removes the safe orphans of this survey.
@@ -87,7 +86,7 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 	s.stats = stats
 
 	// Read the stores after the counts, so that a store that joins in between is not taken for removed.
-	if s.snap, err = sess.Snapshot(ctx); err != nil {
+	if s.sess, err = sess.ReadOnce(ctx); err != nil {
 		return nil, err
 	}
 
@@ -106,13 +105,13 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 		return nil, failure.Inconclusive.Wrap(err, "")
 	}
 
-	if err := s.evaluator.SetSnapshot(s.snap); err != nil {
+	if err := s.evaluator.SetSnapshot(s.sess.Snap); err != nil {
 		return nil, failure.Inconclusive.Wrap(err, "")
 	}
 
 	if stats.Leaders() < stats.Regions {
 		status, err := sess.PD.Status(ctx)
-		s.evaluator.Starting = err == nil && s.snap.ReadAt.Sub(status.StartTime) < cluster.CollectTimeout
+		s.evaluator.Starting = err == nil && s.sess.Snap.ReadAt.Sub(status.StartTime) < cluster.CollectTimeout
 	}
 
 	s.probeStores(ctx)
@@ -125,8 +124,8 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 	s.warnOfRejoining(orphans)
 
 	s.Report = Listing{
-		ClusterID: s.snap.Members.ClusterID,
-		ReadAt:    s.snap.ReadAt,
+		ClusterID: s.sess.Snap.Members.ClusterID,
+		ReadAt:    s.sess.Snap.ReadAt,
 		Selected:  opts.Stores,
 		Regions:   stats.Regions,
 		Stores:    s.evaluator.Gone,
@@ -174,7 +173,7 @@ func (s *Survey) selectStores() error {
 	}
 
 	for _, id := range s.opts.Stores {
-		if store := s.snap.Store(id); !store.Gone() {
+		if store := s.sess.Snap.Store(id); !store.Gone() {
 			return failure.InvalidInput.New(
 				fmt.Sprintf("%v: the store is %s in PD, so its peers are not orphans", advice.OnlyStore(id), store.StateName),
 				fmt.Sprintf("scale it in: %v", advice.CheckScaleIn(s.sess.ClusterArgs, id)))
@@ -193,7 +192,7 @@ func (s *Survey) readRegions(ctx context.Context, stats *cluster.RegionStats) ([
 		excluded []cluster.StoreID
 	)
 
-	for _, g := range operators.RemovedStores(stats, s.snap.Stores) {
+	for _, g := range operators.RemovedStores(stats, s.sess.Snap.Stores) {
 		if len(s.opts.Stores) > 0 && !slices.Contains(s.opts.Stores, g.ID) {
 			excluded = append(excluded, g.ID)
 			continue
@@ -226,12 +225,12 @@ func (s *Survey) readRegions(ctx context.Context, stats *cluster.RegionStats) ([
 func (s *Survey) warnOfPendingVoters(byStore [][]cluster.Region) {
 	var missing loss.MissingVotes
 
-	stores := cluster.IndexStores(s.snap.Stores)
+	stores := cluster.IndexStores(s.sess.Snap.Stores)
 
 	for _, regions := range byStore {
 		for _, r := range regions {
-			if cluster.EvaluateLoss(&r, stores, nil, s.snap.ReadAt).Safe == cluster.No {
-				missing.Add(&r, s.snap, stores, nil)
+			if cluster.EvaluateLoss(&r, stores, nil, s.sess.Snap.ReadAt).Safe == cluster.No {
+				missing.Add(&r, s.sess.Snap, stores, nil)
 			}
 		}
 	}
@@ -257,7 +256,7 @@ func (s *Survey) addVoters(peers []cluster.Peer) {
 // are partitioned. The address of a removed store comes from its Tombstone record or its undo record.
 // A store without either can be any node of the topology that PD does not know.
 func (s *Survey) probeStores(ctx context.Context) {
-	s.unregistered = s.sess.UnregisteredNodes(s.snap)
+	s.unregistered = s.sess.UnregisteredNodes(s.sess.Snap)
 
 	if len(s.evaluator.Gone) == 0 {
 		return
@@ -270,7 +269,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 
 	var unknown []string
 
-	for _, n := range s.sess.Match(s.snap).Nodes {
+	for _, n := range s.sess.Match(s.sess.Snap).Nodes {
 		if n.Missing() {
 			unknown = append(unknown, n.Address())
 		}
@@ -279,7 +278,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 	isRunning := func(address string) bool {
 		isSuccessor := func(store cluster.Store) bool { return !store.Gone() && store.Address == address }
 
-		return !slices.ContainsFunc(s.snap.Stores, isSuccessor) &&
+		return !slices.ContainsFunc(s.sess.Snap.Stores, isSuccessor) &&
 			s.sess.ProbePort(ctx, address) == host.PortOpen
 	}
 
@@ -301,7 +300,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 
 	wg.Wait()
 
-	s.evaluator.Partitioned = probe.PartitionedStores(ctx, s.sess, s.snap, s.voters)
+	s.evaluator.Partitioned = probe.PartitionedStores(ctx, s.sess, s.sess.Snap, s.voters)
 }
 
 // CheckEmpty returns nil if there are no orphans. Otherwise it returns an error of the kind
@@ -326,7 +325,7 @@ func (s *Survey) NoneSafeError() error {
 
 // WarnMissingReplicas warns if Regions lack replicas that PD cannot add, as can happen after a removal.
 func (s *Survey) WarnMissingReplicas(ctx context.Context) {
-	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.snap, s.stats, s.sess.ClusterArgs); f != nil {
+	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.sess.Snap, s.stats, s.sess.ClusterArgs); f != nil {
 		s.sess.Env.Warnf("%s", f.Summary)
 		s.sess.Env.Hintf("%s", f.Hint())
 	}

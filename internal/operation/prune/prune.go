@@ -26,7 +26,6 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/observe/probe"
 	"ebb/internal/plan/change"
-	"ebb/internal/session"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 )
@@ -42,7 +41,6 @@ type Options struct {
 	Cleanup        job.Cleanup
 	// Confirmed are the directories to remove although there is no proof. They are never stored in a job.
 	Confirmed []HostDir
-	SSH       *session.SSHOptions
 }
 
 // Run prunes the named stores, or all [Candidates].
@@ -75,21 +73,21 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 
 	pr := &Pruner{Options: opts, Request: request, hasLeftOutAll: hasLeftOutAll}
 
-	explainUnjoinedNodes(ctx, r, request.Nodes, opts.SSH)
+	explainUnjoinedNodes(ctx, r, request.Nodes)
 
 	err = pr.run(ctx, r)
 	if err == nil && len(opts.Names) == 0 {
 		reportLeavingNodes(r)
-		reportUnknownNodes(ctx, r, nodes, opts.SSH)
+		reportUnknownNodes(ctx, r, nodes)
 	}
 
 	return err
 }
 
 // Resume continues a job of prune.
-func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, ssh *session.SSHOptions) error {
+func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest) error {
 	spec := &request.Resumed.Spec
-	opts := Options{Cleanup: spec.Cleanup, KeepMonitoring: !spec.RemovesTargets(), SSH: ssh}
+	opts := Options{Cleanup: spec.Cleanup, KeepMonitoring: !spec.RemovesTargets()}
 	pr := &Pruner{Options: opts, Request: request}
 
 	return pr.run(ctx, r)

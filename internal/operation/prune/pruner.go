@@ -95,13 +95,13 @@ func storesOf(td *teardown, stores reconcile.Stores) reconcile.Stores {
 }
 
 // newPlanner returns a planner that has the state of the cluster, and no teardowns yet.
-func newPlanner(ctx context.Context, p *reconcile.Pass, ssh *session.SSHOptions) (*planner, error) {
+func newPlanner(ctx context.Context, p *reconcile.Pass) (*planner, error) {
 	sess := p.Session
 	if sess.Snap.Members == nil {
 		return nil, fmt.Errorf("read the PD members: %w", sess.Snap.Unread[cluster.FieldMembers])
 	}
 
-	hostCluster, err := p.HostCluster(ctx, ssh)
+	hostCluster, err := p.HostCluster(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func newPlanner(ctx context.Context, p *reconcile.Pass, ssh *session.SSHOptions)
 
 // selectTeardowns returns a planner with the paths and units to delete with each store of a pass.
 func (pr *Pruner) selectTeardowns(ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) deletionScope) (*planner, error) {
-	planner, err := newPlanner(ctx, p, pr.Options.SSH)
+	planner, err := newPlanner(ctx, p)
 	if err != nil {
 		return nil, err
 	}

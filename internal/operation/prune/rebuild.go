@@ -14,7 +14,6 @@ import (
 	"ebb/internal/host"
 	"ebb/internal/host/ownership"
 	"ebb/internal/plan/change"
-	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -33,8 +32,8 @@ type Rebuild struct {
 
 // PlanRebuild inspects the host of the only store of a pass, which must be in the topology. willFence is set if the
 // unit will be stopped and masked before the steps run. Recommended commands repeat overrides.
-func PlanRebuild(ctx context.Context, p *reconcile.Pass, ssh *session.SSHOptions, overrides []string, willFence bool) (Rebuild, error) {
-	planner, err := newPlanner(ctx, p, ssh)
+func PlanRebuild(ctx context.Context, p *reconcile.Pass, overrides []string, willFence bool) (Rebuild, error) {
+	planner, err := newPlanner(ctx, p)
 	if err != nil {
 		return Rebuild{}, err
 	}

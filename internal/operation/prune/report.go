@@ -41,7 +41,7 @@ func reportLeavingNodes(r *reconcile.Reconciler) {
 
 // reportUnknownNodes names the nodes that a prune of all Tombstone stores has left out, because PD has no
 // record of them.
-func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []topology.Node, ssh *session.SSHOptions) {
+func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []topology.Node) {
 	sess := r.Session()
 
 	var unmarked []topology.Node
@@ -63,14 +63,14 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 	if len(unmarked) > 0 {
 		r.Env().Remarkf("skipped, in the topology but not in PD (to prune, specify with -N): %s",
 			humanize.AbbreviateList(session.NodeNames(unmarked)))
-		explainUnjoinedNodes(ctx, r, unmarked, ssh)
+		explainUnjoinedNodes(ctx, r, unmarked)
 	}
 }
 
 // explainUnjoinedNodes reports the last fatal error of each node that has not joined the cluster. Pruning the node
 // deletes its log.
-func explainUnjoinedNodes(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node, ssh *session.SSHOptions) {
-	for _, n := range probe.InspectUnjoinedNodes(ctx, r.Session(), nodes, *ssh) {
+func explainUnjoinedNodes(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) {
+	for _, n := range probe.InspectUnjoinedNodes(ctx, r.Session(), nodes) {
 		if line := n.Process.FatalLine(); line != "" {
 			r.Env().Notef("%s has not joined the cluster; the last fatal line of its log: %s", n.Address, line)
 		}

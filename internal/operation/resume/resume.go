@@ -98,7 +98,7 @@ func (s *selection) checkInJob(sess *session.Session, jobID string) error {
 // reached the target of a job that another process was running.
 func (s *selection) checkOtherStores(ctx context.Context, r *reconcile.Reconciler) (err error) {
 	if len(s.named) > 0 && len(s.running) > 0 { // the job can have taken hours
-		if err = r.Reopen(ctx); err == nil {
+		if err = r.Reload(ctx); err == nil {
 			s.jobs, err = r.LoadJobs(ctx)
 		}
 
@@ -307,7 +307,7 @@ func (s *selection) awaitLease(ctx context.Context, r *reconcile.Reconciler, opt
 			continue
 		}
 
-		if err := r.Reopen(ctx); err != nil {
+		if err := r.Reload(ctx); err != nil {
 			return nil, err
 		}
 
@@ -336,7 +336,7 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 		return err
 	}
 
-	if err = r.Reopen(ctx); err == nil {
+	if err = r.Reload(ctx); err == nil {
 		err = runJob(ctx, r, s.idle[0].ID, opts)
 	}
 
@@ -465,7 +465,7 @@ func (s *selection) explainNoJob(ctx context.Context, r *reconcile.Reconciler, o
 	case len(s.running) > 0: // a script would take exit 0 for the end of the job
 		// watch follows only a migration, which can have ended during the wait for the lease.
 		follow := advice.Watch
-		if r.Session().Refresh(ctx) == nil && len(r.Session().LeavingNodes()) == 0 {
+		if r.Refresh(ctx) == nil && len(r.Session().LeavingNodes()) == 0 {
 			follow = advice.Display
 		}
 

@@ -107,7 +107,7 @@ func TestCancelledStoreIsNoSuccess(t *testing.T) {
 			{Kind: job.KindCancelled, Store: job.StoreRef{ID: 3}},
 		}
 
-		if got := failure.KindOf(test.selection.checkNotCancelled(new(session.Session))); got != test.want {
+		if got := failure.KindOf(test.selection.checkNotCancelled(&session.Session{Conn: new(session.Conn)})); got != test.want {
 			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
 		}
 	}

@@ -21,9 +21,7 @@ import (
 // editRepeater repeats the edits of the topology that tiup has overwritten, or that were skipped while tiup was
 // running. It acts on the phases that this process has verified, and changes nothing on a host.
 type editRepeater struct {
-	r      *reconcile.Reconciler
 	target job.Phase
-	ssh    *session.SSHOptions
 	// isSettled has the edits that ebb has decided not to repeat.
 	isSettled map[edit]bool
 }
@@ -105,11 +103,9 @@ func (e *editRepeater) findLost(p *reconcile.Pass) reconcile.Stores {
 }
 
 func (e *editRepeater) repeat(ctx context.Context, p *reconcile.Pass) error {
-	if err := e.r.Reopen(ctx); err != nil {
+	if err := p.Reload(ctx); err != nil {
 		return err
 	}
-
-	p.Session = e.r.Session()
 
 	for _, s := range e.findLost(p) {
 		p.Stores = reconcile.Stores{s}
@@ -152,7 +148,7 @@ func (e *editRepeater) repeatMark(ctx context.Context, p *reconcile.Pass, s reco
 func (e *editRepeater) repeatRemoval(ctx context.Context, p *reconcile.Pass, s reconcile.Store) error {
 	sess := p.Session
 
-	hostCluster, err := p.HostCluster(ctx, e.ssh)
+	hostCluster, err := p.HostCluster(ctx)
 	if err != nil {
 		return err
 	}

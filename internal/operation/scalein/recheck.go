@@ -28,7 +28,7 @@ func (o *operation) recheck(
 		return nil, err
 	}
 
-	if err := p.Session.Refresh(ctx); err != nil {
+	if err := p.Refresh(ctx); err != nil {
 		return nil, err
 	}
 

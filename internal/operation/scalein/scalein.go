@@ -42,7 +42,7 @@ type Options struct {
 	// ToNames select the stores that should receive the Regions, and Run resolves them to To.
 	ToNames []string
 	To      []cluster.StoreID
-	// Prune configures the teardown. Its Names and SSH are not used.
+	// Prune configures the teardown. Its Names are not used.
 	Prune prune.Options
 	// Risks name the refusals to override.
 	Risks []string
@@ -54,7 +54,6 @@ type Options struct {
 type Runtime struct {
 	// Timeout ends the wait; 0 means never. Interval is the time between two polls of PD.
 	Timeout, Interval time.Duration
-	SSH               *session.SSHOptions
 }
 
 // operation is one run of a scale-in.
@@ -267,9 +266,8 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	}
 
 	o.throttler = drain.NewThrottler(o.monitor, o.isRepair())
-	o.edits = &editRepeater{r: r, target: o.Target, ssh: o.SSH, isSettled: make(map[edit]bool)}
+	o.edits = &editRepeater{target: o.Target, isSettled: make(map[edit]bool)}
 	o.tuner = drain.NewTuner(&r.Session().Env, o.monitor, o.Speed)
-	o.Prune.SSH = o.SSH
 	o.pruner = &prune.Pruner{Options: o.Prune, Request: o.request, Unattended: true}
 
 	started := r.Session().Env.Now()

@@ -39,10 +39,10 @@ type Reporter interface {
 
 // Run follows the named stores until they are Tombstone. Without names, it follows stores until none is leaving.
 func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Options) error {
-	sess, started := r.Session(), r.Env().Now()
+	started := r.Env().Now()
 
-	if len(names) > 0 || len(sess.LeavingNodes()) == 0 {
-		if err := awaitFence(ctx, sess, names, opts); err != nil {
+	if len(names) > 0 || len(r.Session().LeavingNodes()) == 0 {
+		if err := awaitFence(ctx, r, names, opts); err != nil {
 			return err
 		}
 	}
@@ -61,7 +61,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Opti
 		op := reconcile.Operation{
 			Target: job.Tombstone,
 			Tasks:  []reconcile.Task{monitor.WaitForTombstone(job.Tombstone)},
-			Resume: drain.AdviseWatching(sess, nodes),
+			Resume: drain.AdviseWatching(r.Session(), nodes),
 		}
 
 		if opts.Timeout > 0 {
@@ -88,7 +88,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Opti
 // returns nil if there is no new one, or if PD does not respond.
 func addNewlyLeaving(ctx context.Context, r *reconcile.Reconciler) []topology.Node {
 	stores, _, err := r.Session().PD.Stores(ctx)
-	if err != nil || len(cluster.FilterStores(stores, (*cluster.Store).Leaving)) == 0 || r.Reopen(ctx) != nil {
+	if err != nil || len(cluster.FilterStores(stores, (*cluster.Store).Leaving)) == 0 || r.Reload(ctx) != nil {
 		return nil
 	}
 
@@ -98,7 +98,8 @@ func addNewlyLeaving(ctx context.Context, r *reconcile.Reconciler) []topology.No
 }
 
 // awaitFence waits while another process rebuilds a store that is still Up. With names, it waits only for those stores.
-func awaitFence(ctx context.Context, sess *session.Session, names []string, opts Options) error {
+func awaitFence(ctx context.Context, r *reconcile.Reconciler, names []string, opts Options) error {
+	sess := r.Session()
 	named, _ := sess.FindNodes(names) // findLeaving reports a wrong name
 
 	isAwaitingFence := func(rebuild advice.RebuildStatus) bool {
@@ -133,7 +134,7 @@ func awaitFence(ctx context.Context, sess *session.Session, names []string, opts
 			return failure.InProgress.New("timed out; the rebuild continues", hint)
 		}
 
-		switch err := refreshAfter(ctx, sess, opts.Interval, isTimedOut); {
+		switch err := refreshAfter(ctx, r, opts.Interval, isTimedOut); {
 		case ctx.Err() != nil:
 			return failure.InProgress.New("interrupted; this does not stop the rebuild", hint)
 		case err != nil && isTimedOut():
@@ -141,22 +142,24 @@ func awaitFence(ctx context.Context, sess *session.Session, names []string, opts
 		case err != nil:
 			return err
 		}
+
+		sess = r.Session()
 	}
 }
 
 // refreshAfter reads the cluster after interval. Like the reconciler, it retries during an outage of PD.
-func refreshAfter(ctx context.Context, sess *session.Session, interval time.Duration, isTimedOut func() bool) error {
-	for deadline := sess.Env.Now().Add(reconcile.ContactTimeout); ; {
-		if err := sess.Env.Sleep(ctx, interval); err != nil {
+func refreshAfter(ctx context.Context, r *reconcile.Reconciler, interval time.Duration, isTimedOut func() bool) error {
+	for deadline := r.Env().Now().Add(reconcile.ContactTimeout); ; {
+		if err := r.Env().Sleep(ctx, interval); err != nil {
 			return err
 		}
 
-		err := sess.Refresh(ctx)
-		if err == nil || ctx.Err() != nil || errors.Is(err, pdclient.ErrOtherCluster) || isTimedOut() || sess.Env.Now().After(deadline) {
+		err := r.Refresh(ctx)
+		if err == nil || ctx.Err() != nil || errors.Is(err, pdclient.ErrOtherCluster) || isTimedOut() || r.Env().Now().After(deadline) {
 			return err
 		}
 
-		sess.Env.ProgressOnce("no response from PD; retrying: " + err.Error())
+		r.Env().ProgressOnce("no response from PD; retrying: " + err.Error())
 	}
 }
 

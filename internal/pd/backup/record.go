@@ -49,16 +49,11 @@ func Record(ctx context.Context, opts RecordOptions) error {
 			return opts.Saved(saved)
 		},
 		Connect: func() *pdclient.Client {
-			// An empty PD has a temporary cluster ID, which a restore replaces.
-			if !hasSaved {
-				env.PinnedClusterID.Store(0)
-			}
-
 			if isFirst {
 				isFirst = false
-			} else if reopened, err := opts.Open(); err != nil {
+			} else if reopened, err := opts.Open(); err != nil { // it has the current members and certificates
 				env.Warnf("%v; using the known PD members", err)
-			} else {
+			} else if !hasSaved || isSameCluster(ctx, reopened, sess) { // an empty PD has a temporary cluster ID
 				sess = reopened
 			}
 
@@ -71,6 +66,20 @@ func Record(ctx context.Context, opts RecordOptions) error {
 	}
 
 	return nil
+}
+
+// reconnectTimeout bounds the first request of a new connection, during which the recorder saves nothing.
+const reconnectTimeout = 2 * time.Second
+
+// isSameCluster reports whether a new connection reaches the cluster of the current one.
+func isSameCluster(ctx context.Context, reopened, current *session.Session) bool {
+	ctx, cancel := context.WithTimeout(ctx, reconnectTimeout)
+	defer cancel()
+	defer reopened.PD.Close()
+
+	_, err := reopened.PD.Members(ctx)
+
+	return err == nil && reopened.ClusterID() == current.ClusterID()
 }
 
 // warnWithHints prints a warning, and the hints of the errors among its arguments.

@@ -34,7 +34,7 @@ func newDefragmenter(planned members) *defragmenter {
 
 	opts := Options{MinFragmentation: 0.5, MinSize: 100}
 
-	return &defragmenter{sess: new(session.Session), planned: planned, opts: opts}
+	return &defragmenter{sess: &session.Session{Conn: new(session.Conn)}, planned: planned, opts: opts}
 }
 
 func TestSelectMembers(t *testing.T) {

@@ -26,7 +26,7 @@ func TestOfflineAdviceOmitsCancelledStores(t *testing.T) {
 		7: "ebb pd resume --offline 7,8",
 		8: "ebb pd resume --offline 7,8",
 	} {
-		if got := dropped.advise(new(session.Session), id).String(); !strings.Contains(got, want) {
+		if got := dropped.advise(&session.Session{Conn: new(session.Conn)}, id).String(); !strings.Contains(got, want) {
 			t.Errorf("the advice for store %d is %q, want it to contain %q", id, got, want)
 		}
 	}

@@ -32,7 +32,7 @@ func newPDHost(t *testing.T) *pdHost {
 		t.Fatal(err)
 	}
 
-	r := &restorer{sess: &session.Session{Topology: topo}, pds: topo.WithRole(topology.RolePD), token: "ebb-1"}
+	r := &restorer{sess: &session.Session{Conn: new(session.Conn), View: session.View{Topology: topo}}, pds: topo.WithRole(topology.RolePD), token: "ebb-1"}
 	r.opts.PortOffset = 10000
 	h := &pdHost{r, t, root, r.pds[0]}
 

@@ -22,7 +22,7 @@ func (r *restorer) findNextStep(ctx context.Context) (int, error) {
 		return r.findStepForNewPDs(ctx, pd, tenant)
 	}
 
-	if len(r.opts.Cluster.PDEndpoints) > 0 || len(r.pds) == 0 || isGatewayOff(err) {
+	if len(r.sess.Options.PDEndpoints) > 0 || len(r.pds) == 0 || isGatewayOff(err) {
 		return 0, err
 	}
 
@@ -55,7 +55,7 @@ func (r *restorer) findStepForNewPDs(
 ) (int, error) {
 	if tenant.ID == r.restore.ClusterID {
 		// A restored PD reports its previous cluster ID until it is restarted.
-		if m, err := pd.Members(ctx); len(r.opts.Cluster.PDEndpoints) > 0 && err == nil && m.ClusterID == tenant.ID {
+		if m, err := pd.Members(ctx); len(r.sess.Options.PDEndpoints) > 0 && err == nil && m.ClusterID == tenant.ID {
 			return r.findStepForServingPDs(ctx)
 		}
 
@@ -80,7 +80,7 @@ func (r *restorer) findStepForNewPDs(
 	}
 
 	members, err := pd.EtcdMembers(ctx)
-	started, all := 0, max(len(r.pds), len(r.opts.Cluster.PDEndpoints))
+	started, all := 0, max(len(r.pds), len(r.sess.Options.PDEndpoints))
 
 	for _, m := range members {
 		started += min(len(m.ClientURLs), 1)
@@ -136,7 +136,7 @@ func (r *restorer) refuseRollback() error {
 		"stop every PD (this stops TiDB), and run: %s %v",
 		r.commandFor(metadata.FormatTime(r.until)), advice.FlagAcceptRisk+" "+riskOldData)
 
-	if len(r.opts.Cluster.PDEndpoints) > 0 {
+	if len(r.sess.Options.PDEndpoints) > 0 {
 		way = "undo individual changes with pd-ctl, which needs no downtime. To roll back all of them, stop every PD, " +
 			"start empty PDs that no TiKV can reach, and restore into those with " +
 			advice.FlagUntil + " " + metadata.FormatTime(r.until)

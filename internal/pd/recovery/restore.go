@@ -33,11 +33,6 @@ const DefaultPortOffset = 10000
 
 // RestoreOptions are the options of [Restore].
 type RestoreOptions struct {
-	// Cluster are the options that the session was opened with. If they have PD endpoints, these are
-	// new, empty PDs, and the only step is to write the backup.
-	Cluster session.Options
-	// SSH is the login for the hosts of PD.
-	SSH *session.SSHOptions
 	// File is the backup. If it is empty, the newest one in Dir is used.
 	File string
 	// Dir is the directory of the backups; empty means the default one.
@@ -91,12 +86,13 @@ type restorer struct {
 
 // Restore writes a backup into new, empty PDs, and leaves scheduling halted until [Resume]. It derives the
 // first step from the state of the PDs and their hosts, so a second call continues an interrupted one.
-// The session must not have sent a request yet. A dry run ends with reconcile.ErrDryRun.
+// A dry run ends with reconcile.ErrDryRun.
+//
+// The session needs SkipClusterCheck, because new PDs have another cluster ID. If its options have PD endpoints, these
+// are new, empty PDs, and the only step is to write the backup.
 //
 // Restore uses no reconciler, because the lock and the audit log of a reconciler are stored in PD.
 func Restore(ctx context.Context, sess *session.Session, frontend reconcile.Frontend, opts RestoreOptions) error {
-	sess.SkipClusterCheck = true // new PDs have another cluster ID
-
 	r := &restorer{opts: opts, env: &sess.Env, sess: sess, frontend: frontend}
 
 	r.plan = &change.Plan{SchemaVersion: cluster.SchemaVersion, Command: opRestore}
@@ -109,10 +105,10 @@ func Restore(ctx context.Context, sess *session.Session, frontend reconcile.Fron
 		return err
 	}
 
-	managesHosts := len(opts.Cluster.PDEndpoints) == 0
+	managesHosts := len(sess.Options.PDEndpoints) == 0
 
 	if managesHosts && len(r.pds) > 0 {
-		hosts := r.env.Hosts(sess, opts.SSH)
+		hosts := r.env.Hosts(sess, &sess.Options.SSH)
 		defer hosts.Close()
 
 		r.loginErr = r.logIn(ctx, hosts)
@@ -173,7 +169,7 @@ func (r *restorer) apply(ctx context.Context) error {
 		r.reportManualSteps(stepStopAgain)
 	}
 
-	if len(r.opts.Cluster.PDEndpoints) > 0 {
+	if len(r.sess.Options.PDEndpoints) > 0 {
 		r.env.NextStepf("restart all PDs, and make them reachable for the stores")
 	}
 
@@ -190,7 +186,7 @@ func (r *restorer) apply(ctx context.Context) error {
 // loadBackup reads the backup and describes it in the plan. A TiKV panics on contact with a PD of another cluster,
 // so the backup must have the expected cluster ID or, if there is none, share a store with the topology.
 func (r *restorer) loadBackup(ctx context.Context) (err error) {
-	id := r.opts.Cluster.ClusterID // 0 if this machine does not know the cluster
+	id := r.sess.Options.ClusterID // 0 if this machine does not know the cluster
 	if id == 0 && r.sess.File != nil {
 		if id, err = state.ClusterOf(r.env.StateDir, r.sess.File.Path); err != nil {
 			return err
@@ -245,7 +241,7 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 // matchTopology warns of each store that is in only one of the
 // topology and the backup. It reports whether they share a store.
 func (r *restorer) matchTopology(ctx context.Context, saved *cluster.Snapshot) (shared bool) {
-	r.sess.MatchAddresses(ctx, saved)
+	r.sess = r.sess.WithSnapshot(ctx, saved)
 
 	for _, n := range r.sess.Match(saved).Nodes {
 		if !n.Store.Gone() || !n.Missing() && n.Instance.Offline {
@@ -395,8 +391,8 @@ func (r *restorer) readTenant(ctx context.Context, endpoints []string) (*pdclien
 		Logger:    r.env.Log,
 		Now:       r.env.Now,
 		TLS:       r.sess.TLS,
-		Timeout:   max(r.opts.Cluster.PDTimeout, session.DefaultPDTimeout), // a slow PD must not count as lost
-		UseProxy:  r.opts.Cluster.UseProxy,
+		Timeout:   max(r.sess.Options.PDTimeout, session.DefaultPDTimeout), // a slow PD must not count as lost
+		UseProxy:  r.sess.Options.UseProxy,
 	})
 	if err != nil {
 		return nil, metadata.StoredCluster{}, err
@@ -409,8 +405,8 @@ func (r *restorer) readTenant(ctx context.Context, endpoints []string) (*pdclien
 
 // newEndpoints returns the endpoints of the options, or else those of the topology at the new ports.
 func (r *restorer) newEndpoints() (endpoints []string) {
-	if len(r.opts.Cluster.PDEndpoints) > 0 {
-		return r.opts.Cluster.PDEndpoints
+	if len(r.sess.Options.PDEndpoints) > 0 {
+		return r.sess.Options.PDEndpoints
 	}
 
 	for _, pd := range r.pds {

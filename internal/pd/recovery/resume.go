@@ -32,18 +32,22 @@ type ResumeOptions struct {
 }
 
 // resumer plans and applies the change of [Resume].
-type resumer struct{ opts ResumeOptions }
+type resumer struct {
+	opts ResumeOptions
+	// sess has the snapshot of the latest plan.
+	sess *session.Session
+}
 
 // Resume ends a restore. It waits until all stores send heartbeats and PD knows all Regions, sets the
 // stores that were leaving Offline again, and restores the scheduling limits. It does nothing if no
 // restore has halted scheduling.
 func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) error {
-	sess, resumer := r.Session(), &resumer{opts}
+	resumer := &resumer{opts, r.Session()}
 
 	var plan *change.Plan
 
-	err := poll(ctx, &sess.Env, r.Env().ProgressOnce, "PD and the stores", opts.Timeout, func() (ready bool, err error) {
-		plan, err = resumer.plan(ctx, sess)
+	err := poll(ctx, r.Env(), r.Env().ProgressOnce, "PD and the stores", opts.Timeout, func() (ready bool, err error) {
+		plan, err = resumer.plan(ctx, resumer.sess)
 
 		return err != nil || plan == nil || plan.Findings[0].Result == finding.OK, err
 	})
@@ -82,7 +86,8 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 		return nil, err
 	}
 
-	sess.MatchAddresses(ctx, snap)
+	sess = sess.WithSnapshot(ctx, snap)
+	r.sess = sess
 
 	if err := r.checkOffline(sess, snap); err != nil {
 		return nil, err

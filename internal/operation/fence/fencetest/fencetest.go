@@ -45,7 +45,7 @@ func New(b *hosttest.Bench) *Fixture {
 		Dial:         func(_ context.Context, address string) host.PortState { return b.Ports[address] },
 		DialDirectly: func(_ context.Context, address string) host.PortState { return b.Ports[address] },
 		Losses:       f.losses,
-		ProbeWrites:  func(context.Context, *cluster.Snapshot) error { return nil },
+		ProbeWrites:  func(_ context.Context, snap *cluster.Snapshot) (*cluster.Snapshot, error) { return snap, nil },
 
 		RejectNewWarnings: func(findings []finding.Finding) []finding.Finding { return findings },
 		WithLock: func(ctx context.Context, do func(context.Context)) error {
