@@ -205,7 +205,7 @@ func (o *auditOptions) loadRecords(
 }
 
 // writeNotes prints the remaining work on stderr.
-func (doc *auditDocument) writeNotes(env *Env, clusterArgs string, works advice.Works, now time.Time) {
+func (doc *auditDocument) writeNotes(env *Env, clusterArgs advice.ClusterArgs, works advice.Works, now time.Time) {
 	todo := make(map[string][]cluster.StoreID)
 	commands := make(map[string]advice.Advice)
 

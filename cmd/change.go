@@ -132,7 +132,7 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 		return err
 	}
 
-	o.reporter.clusterName = r.Session().ClusterArgs
+	o.reporter.clusterName = r.Session().ClusterArgs.Words
 
 	err = do(c.Context(), r)
 	if err == nil && c.GroupID == groupControl {

@@ -223,7 +223,7 @@ func (e *Env) newSameCommandOn(c *cobra.Command, opts session.Options) func(clus
 		named := opts
 		named.Cluster, named.TopologyPath = clusterName, ""
 
-		return e.formatArgs("ebb "+c.Name()+" "+named.Flags(), flags)
+		return e.formatArgs("ebb "+c.Name()+" "+named.Args().Words, flags)
 	}
 }
 
@@ -283,7 +283,7 @@ func (e *Env) formatCommand(args []string) string { return e.formatArgs(e.asType
 // asTyped returns the program and the arguments that an operator types to run ebb with args. ebb kube run adds the
 // flags for PD itself, and their values do not outlive the command.
 func (e *Env) asTyped(args []string) (program string, typed []string) {
-	if kubeRun := e.Streams.Getenv(advice.KubeRunVariable); advice.IsKube(kubeRun) {
+	if kubeRun := e.Streams.Getenv(advice.KubeRunVariable); kubeRun != "" {
 		return kubeRun, replaceFlags(args, []string{"--pd=", "--cacert=", "--cert=", "--key="})
 	}
 

@@ -79,7 +79,7 @@ To end the pause early, run ebb resume.` + changeExitStatus(),
 	return c
 }
 
-func (o *pauseOptions) endTime(clusterArgs string, now time.Time) (time.Time, error) {
+func (o *pauseOptions) endTime(clusterArgs advice.ClusterArgs, now time.Time) (time.Time, error) {
 	until := now.Add(o.duration)
 
 	if o.until != "" {

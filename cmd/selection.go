@@ -83,17 +83,17 @@ func withDefaultCluster(env *Env, s session.Options, args ...string) session.Opt
 }
 
 // adviceArgs returns the arguments that select the cluster in a hint, for a command that has no session yet.
-func (s *clusterOptions) adviceArgs(env *Env, args []string) string {
+func (s *clusterOptions) adviceArgs(env *Env, args []string) advice.ClusterArgs {
 	return formatUncheckedFlags(withDefaultCluster(env, s.Options, args...))
 }
 
 // formatUncheckedFlags returns the flags of options that no session has validated. A URL in them can have a password.
-func formatUncheckedFlags(s session.Options) string {
+func formatUncheckedFlags(s session.Options) advice.ClusterArgs {
 	if strings.Contains(strings.Join(s.PDEndpoints, ","), "@") {
 		s.PDEndpoints = []string{"URL"}
 	}
 
-	return s.Flags()
+	return s.Args()
 }
 
 // open opens the cluster without sending a request. It stores the defaults that it used in s.

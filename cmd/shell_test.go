@@ -35,8 +35,8 @@ func TestDefaultCluster(t *testing.T) {
 		{in("prod", session.Options{}), session.Options{}, "prod", 0},
 		{in("prod", session.Options{}), session.Options{Cluster: "other"}, "other", 0},
 	} {
-		if got := withDefaultCluster(tt.env, tt.line); got.Flags() != tt.want || got.ClusterID != tt.id {
-			t.Errorf("%+v becomes %q, %d, want %q, %d", tt.line, got.Flags(), got.ClusterID, tt.want, tt.id)
+		if got := withDefaultCluster(tt.env, tt.line); got.Args().Words != tt.want || got.ClusterID != tt.id {
+			t.Errorf("%+v becomes %q, %d, want %q, %d", tt.line, got.Args().Words, got.ClusterID, tt.want, tt.id)
 		}
 	}
 }

@@ -205,7 +205,7 @@ func (f *paceFlags) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.window, "window", "", "migrate only in `WINDOW`, such as 22:00-06:00")
 }
 
-func (f *paceFlags) parse(c *cobra.Command, clusterArgs string) (speed job.Speed, s throttle.Schedule, err error) {
+func (f *paceFlags) parse(c *cobra.Command, clusterArgs advice.ClusterArgs) (speed job.Speed, s throttle.Schedule, err error) {
 	if speed, err = parseSpeed(c, f.speed); err != nil {
 		return speed, s, err
 	}

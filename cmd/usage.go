@@ -121,7 +121,7 @@ func flagError(c *cobra.Command, err error) error {
 
 	switch invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err); {
 	case err.Error() == "unknown flag: --force":
-		scaleIn := advice.ScaleIn.On("CLUSTER").WithNodes("NODE").With(advice.ThenPrune, advice.CleanupNever)
+		scaleIn := advice.ScaleIn.On(advice.AnyCluster).WithNodes("NODE").With(advice.ThenPrune, advice.CleanupNever)
 		hint = advice.New("a plain scale-in also works for a dead host or disk: %v", scaleIn).Line()
 
 		return failure.AddHint(failure.InvalidInput.Wrap(err, hint),
@@ -129,7 +129,7 @@ func flagError(c *cobra.Command, err error) error {
 	case isInvalid && strings.Contains(invalid.GetValue(), "@"): // do not echo a URL that may contain a password
 		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
 	case isInvalid && invalid.GetFlag().Name == "store":
-		hint = advice.New("specify the store by its ID, as listed by %v", advice.Display.On("CLUSTER")).Line()
+		hint = advice.New("specify the store by its ID, as listed by %v", advice.Display.On(advice.AnyCluster)).Line()
 	case isInvalid && invalid.GetFlag().Value.Type() == "duration":
 		hint = "a duration needs a unit, such as 90s, 10m or 1h30m"
 	}

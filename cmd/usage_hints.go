@@ -132,7 +132,7 @@ func withoutConnectionFlags(args []string) []string {
 
 // explainTask returns nil unless the line names a task that is no command of its own.
 func (l *typedLine) explainTask(err error) error {
-	on, nodes := l.cluster.Flags(), cmp.Or(strings.Join(l.nodes, ","), "STORE")
+	on, nodes := l.cluster.Args(), cmp.Or(strings.Join(l.nodes, ","), "STORE")
 	scaleOut := "tiup cluster scale-out CLUSTER scale-out.yaml"
 
 	var hint advice.Advice
@@ -149,7 +149,7 @@ func (l *typedLine) explainTask(err error) error {
 	case "defrag":
 		hint = suggest(advice.PDDefrag.On(on))
 	case "restore":
-		hint = advice.New("to restore PD's metadata, read %v", advice.PDRestore.On("").With(advice.Help))
+		hint = advice.New("to restore PD's metadata, read %v", advice.PDRestore.With(advice.Help))
 	default:
 		return nil
 	}
@@ -166,7 +166,7 @@ type pdctlCommand struct {
 // listPDCtlCommands returns the commands of pd-ctl. The first match wins. ID in a hint is replaced with the number or
 // address after the prefix, and PDCTL with the command line for pd-ctl.
 func (l *typedLine) listPDCtlCommands() []pdctlCommand {
-	on := l.cluster.Flags()
+	on := l.cluster.Args()
 	selectRegions := func(condition string) advice.Advice {
 		return advice.New("select with --jq: %v", advice.Region.On(on).With(advice.JQ(".regions[] | select("+condition+")")))
 	}
@@ -182,7 +182,7 @@ func (l *typedLine) listPDCtlCommands() []pdctlCommand {
 		{"members?|health|ping", suggest(advice.PDHealth.On(on))},
 		{"cluster|labels?", suggest(advice.Display.On(on).With(advice.Wide))},
 		{"hot|keyspace(-group)?|min-resolved-ts|plugin|resource-manager|service-gc-safepoint|tso", advice.Text("use: PDCTL")},
-		{"operator add", advice.New("for peers on a store that is gone, see %v; otherwise use: PDCTL", advice.Orphans.On("").With(advice.Help))},
+		{"operator add", advice.New("for peers on a store that is gone, see %v; otherwise use: PDCTL", advice.Orphans.With(advice.Help))},
 		{"operator check", suggest(advice.Operator.On(on).WithArgs("ID"))},
 		{"operator show", suggest(advice.Operator.On(on))},
 		{"region store", suggest(ofStore)},
@@ -200,7 +200,7 @@ func (l *typedLine) listPDCtlCommands() []pdctlCommand {
 			"(with a topology, ebb prune does both); " + keepTombstoneRecordHint)},
 		{"unsafe", advice.New("to remove a dead store, use %v; if Regions have lost their majority, read %v",
 			advice.ScaleIn.On(on).With(advice.ThenPrune, advice.CleanupNever),
-			advice.ForceRemove.On("").With(advice.Help))},
+			advice.ForceRemove.With(advice.Help))},
 	}
 }
 
@@ -270,7 +270,7 @@ func (l *typedLine) explainFlag(err error) error {
 		return err
 	}
 
-	c, on, typed := l.env.Command, l.cluster.Flags(), "--"+unknown.GetSpecifiedName()
+	c, on, typed := l.env.Command, l.cluster.Args(), "--"+unknown.GetSpecifiedName()
 	if unknown.GetSpecifiedShortnames() != "" {
 		typed = typed[1:]
 	}
@@ -280,7 +280,7 @@ func (l *typedLine) explainFlag(err error) error {
 	switch synonym := findFlagSynonym(c, typed); {
 	case synonym != "":
 		hint = "did you mean ebb " + quoteArgs(renameFlag(l.args, typed, synonym)) + "?"
-	case !c.HasParent() && on != "":
+	case !c.HasParent() && on.Words != "":
 		hint = suggest(advice.Shell.On(on)).Line()
 	case c.Name() == "store" && slices.Contains([]string{"-N", "--node", "--state"}, typed):
 		hint = suggest(advice.Display.On(on).WithNodes(l.nodes...)).Line()

@@ -135,7 +135,7 @@ func (e *explainer) explainTooFewStores() {
 
 	default:
 		e.noteEvent(failedScaleIn)
-		e.advise("check the other stores that use this PD", advice.Display.On(e.kube.runPrefix(c)).String())
+		e.advise("check the other stores that use this PD", advice.Display.On(e.kube.clusterArgs(c)).String())
 	}
 }
 

@@ -71,7 +71,7 @@ func (e *explainer) subject() string {
 
 // command returns a command of ebb for the store of the slot.
 func (e *explainer) command(action advice.Action, flags ...string) string {
-	return strings.Join(append([]string{e.kube.runPrefix(e.cluster), string(action), "-N", e.slot.pd.ID.String()}, flags...), " ")
+	return strings.Join(append([]string{e.kube.clusterArgs(e.cluster).Words, string(action), "-N", e.slot.pd.ID.String()}, flags...), " ")
 }
 
 func (e *explainer) adviseCheckingAgain(when string) {
@@ -118,7 +118,7 @@ func (e *explainer) migrating() {
 		e.Result = stuck
 		e.adviseTargets()
 	case e.Result != "":
-		e.advise("see all causes", advice.Diagnose.On(e.kube.runPrefix(e.cluster)).String())
+		e.advise("see all causes", advice.Diagnose.On(e.kube.clusterArgs(e.cluster)).String())
 	default:
 		e.advise("follow the migration", e.command(advice.Watch))
 	}
@@ -245,7 +245,7 @@ func (e *explainer) checkDataUnneeded() bool {
 
 	if s.peersErr != nil {
 		e.note("The data of store %d may still be needed: %v", s.pd.ID, s.peersErr)
-		e.advise("keep the volumes, and check the Regions", advice.Diagnose.On(e.kube.runPrefix(e.cluster)).String())
+		e.advise("keep the volumes, and check the Regions", advice.Diagnose.On(e.kube.clusterArgs(e.cluster)).String())
 
 		return false
 	}
@@ -317,7 +317,7 @@ func (e *explainer) claimsWithoutStore() {
 func (e *explainer) adviseOnUnknownData() {
 	e.note("PD has no record that shows whose data is in the claims of %s", e.slot)
 	e.advise("the pod needs new claims; before you delete the old ones yourself, verify that no Region has a peer on a store that PD has forgotten",
-		advice.Orphans.On(e.kube.runPrefix(e.cluster)).String())
+		advice.Orphans.On(e.kube.clusterArgs(e.cluster)).String())
 }
 
 func (e *explainer) podHoldsClaims() {

@@ -140,7 +140,7 @@ func needsSlots(words []string) bool {
 // runEbb runs the program at path against the PD of a view.
 func (k *kube) runEbb(ctx context.Context, v *view, path string, words []string) error {
 	child := exec.CommandContext(context.WithoutCancel(ctx), path, v.pd.addConnectionFlags(slices.Clone(words))...)
-	child.Env = append(os.Environ(), advice.KubeRunVariable+"="+k.runPrefix(v.cluster))
+	child.Env = append(os.Environ(), advice.KubeRunVariable+"="+k.clusterArgs(v.cluster).Words)
 
 	err := k.runChild(child)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
@@ -218,8 +218,10 @@ func (k *kube) selectSlots(v *view, words []string) (selected []*slot, _ error) 
 	return selected, nil
 }
 
-// runPrefix returns the start of a command line that runs an ebb command on c.
-func (k *kube) runPrefix(c *tidbCluster) string { return k.selfCommand("run "+c.Name) + " --" }
+// clusterArgs returns the start of a command line that runs an ebb command on c.
+func (k *kube) clusterArgs(c *tidbCluster) advice.ClusterArgs {
+	return advice.ClusterArgs{Words: k.selfCommand("run "+c.Name) + " --", IsKube: true}
+}
 
 // checkCancellation refuses a cancel-offline if TiDB Operator would take a named store offline again.
 func (k *kube) checkCancellation(v *view, words []string) error {

@@ -340,7 +340,7 @@ func (k *kube) diagnose(ctx context.Context, v *view, sleep func(context.Context
 
 	ev, err := diagnose.Collect(ctx, v.pd.Client, v.snap, diagnose.CollectOptions{Stores: leaving, Sleep: sleep})
 	if v.diagnosisErr = err; err == nil {
-		ev.ClusterArgs = k.runPrefix(v.cluster)
+		ev.ClusterArgs = k.clusterArgs(v.cluster)
 		v.diagnosis = diagnose.Run(ev)
 	}
 }

@@ -53,7 +53,7 @@ func TestHints(t *testing.T) {
 // The flags that select the cluster are quoted in hints, so that a hint can be pasted.
 func TestReopenFlagsAreQuoted(t *testing.T) {
 	s := session.Options{Cluster: "prod;reboot", PDEndpoints: []string{"http://a:1/&reboot"}}
-	if got, want := s.Flags(), "'prod;reboot' -u 'http://a:1/&reboot'"; got != want {
+	if got, want := s.Args().Words, "'prod;reboot' -u 'http://a:1/&reboot'"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -92,7 +92,7 @@ func printNext(o *ui.Output, stores []change.PlannedStore, cancellations job.Pro
 	}
 
 	command := advice.ScaleIn.On(view.ClusterArgs, storeIDs(stores)...).With(advice.Override(cancellations.IDs()...))
-	if advice.IsKube(view.ClusterArgs) {
+	if view.ClusterArgs.IsKube {
 		o.Hang("", "Next: reduce the replicas to remove the last pod; or, to replace the store of a pod that stays: "+command.String())
 		return
 	}

@@ -200,7 +200,7 @@ func TestPlan(t *testing.T) {
 			Stores:   []change.PlannedStore{{ID: 4, Address: "10.0.2.4:20160", Engine: cluster.TiKV}},
 			Steps:    []change.Step{{Kind: change.StepSetOffline}},
 			Findings: findings,
-			View:     change.View{ClusterArgs: "prod"},
+			View:     change.View{ClusterArgs: advice.ClusterArgs{Words: "prod"}},
 		})
 
 		screen := showEscapes(streams.OutBuf.String())
@@ -213,7 +213,7 @@ func TestPlan(t *testing.T) {
 // newPrunePlan returns a plan that prunes n stores on separate hosts.
 func newPrunePlan(n int) *change.Plan {
 	p := &change.Plan{
-		Command: change.OpPrune, Topology: "topology.yaml", View: change.View{ClusterArgs: "topology.yaml"},
+		Command: change.OpPrune, Topology: "topology.yaml", View: change.View{ClusterArgs: advice.ClusterArgs{Words: "topology.yaml"}},
 		Findings: []finding.Finding{{Name: "host", Result: finding.OK}},
 	}
 

@@ -85,8 +85,8 @@ type Conn struct {
 	State *StateStorage
 	// TLS names the certificate files for PD and the status ports.
 	TLS pdclient.TLSConfig
-	// ClusterArgs are the arguments that name this cluster in hints; see [Options.Flags].
-	ClusterArgs string
+	// ClusterArgs are the arguments that name this cluster in hints.
+	ClusterArgs advice.ClusterArgs
 
 	clusterID atomic.Uint64
 	// dialTopology is the topology that was loaded last.
@@ -132,7 +132,7 @@ type Session struct {
 // Open reads the topology and creates the clients. It sends no request. Invalid options and files
 // are reported as failure.InvalidInput.
 func Open(env Env, opts Options) (*Session, error) {
-	c := &Conn{Env: env, Options: opts, TLS: opts.TLS, ClusterArgs: opts.Flags()}
+	c := &Conn{Env: env, Options: opts, TLS: opts.TLS, ClusterArgs: opts.Args()}
 
 	sess, err := c.load()
 	if err != nil {
@@ -260,11 +260,10 @@ func (o *Options) IsNamed() bool {
 	return o.Cluster != "" || o.TopologyPath != "" || len(o.PDEndpoints) > 0
 }
 
-// Flags returns the shell-quoted arguments that name the same cluster, for use in hints. The
-// topology comes first, which package advice relies on.
-func (o *Options) Flags() string {
-	if advice.IsKube(o.KubeRun) {
-		return o.KubeRun
+// Args returns the arguments that name the same cluster, for use in hints.
+func (o *Options) Args() advice.ClusterArgs {
+	if o.KubeRun != "" {
+		return advice.ClusterArgs{Words: o.KubeRun, IsKube: true}
 	}
 
 	flags := formatFlag("", o.Cluster) + formatFlag(" -t", o.TopologyPath) + formatFlag(" -u", strings.Join(o.PDEndpoints, ","))
@@ -272,7 +271,10 @@ func (o *Options) Flags() string {
 		flags += " --pd-proxy"
 	}
 
-	return strings.TrimSpace(flags + certificateFlags(o.TLS))
+	return advice.ClusterArgs{
+		Words:    strings.TrimSpace(flags + certificateFlags(o.TLS)),
+		IsPDOnly: o.Cluster == "" && o.TopologyPath == "" && len(o.PDEndpoints) > 0,
+	}
 }
 
 // loadTopology reads the topology file. It returns nil if the options name only PD.
@@ -294,7 +296,7 @@ func (o *Options) loadTopology() (f *file.File, err error) {
 	switch invalid, isInvalid := errors.AsType[*file.InvalidError](err); {
 	case isInvalid:
 		return nil, damagedTopologyError(err, invalid.Path,
-			"correct the file; to see the cluster without it: "+advice.Display.On("-u http://HOST:2379").String())
+			"correct the file; to see the cluster without it: "+advice.Display.On(advice.ClusterArgs{Words: "-u http://HOST:2379"}).String())
 	case o.TopologyPath != "" && errors.Is(err, fs.ErrNotExist):
 		return nil, failure.InvalidInput.Wrap(err, "-t takes a file; specify a tiup cluster by name, without -t")
 	case err != nil:
@@ -318,7 +320,7 @@ func damagedTopologyError(err error, path, hint string) error {
 	}
 
 	return errors.Join(
-		failure.InvalidInput.Wrap(err, "to see the cluster without the file: "+advice.Display.On(pd).String()),
+		failure.InvalidInput.Wrap(err, "to see the cluster without the file: "+advice.Display.On(advice.ClusterArgs{Words: pd}).String()),
 		failure.InvalidInput.Wrap(
 			fmt.Errorf("its latest backup is from %s and does not include later changes",
 				written.Format("2006-01-02 15:04")),

@@ -53,7 +53,7 @@ func (sess *Session) HostCluster(ctx context.Context, dialer Dialer) (*host.Clus
 		Topology:  cmp.Or(sess.Topology, new(topology.Topology)),
 		State:     sess.State,
 		Actor:     sess.Env.Actor,
-		PruneWith: advice.Prune.On(sess.ClusterArgs + sess.Options.SSH.Flags()),
+		PruneWith: advice.Prune.On(sess.ClusterArgs.WithFlags(sess.Options.SSH.Flags())),
 		Now:       sess.Env.Now,
 		PDNow:     sess.Now,
 		Sleep:     sess.Env.Sleep,

@@ -7,16 +7,21 @@ import (
 	"ebb/internal/analysis/advice"
 )
 
+var (
+	prod   = advice.ClusterArgs{Words: "prod"}
+	pdOnly = advice.ClusterArgs{Words: "-u pd:2379", IsPDOnly: true}
+)
+
 func TestCommandLine(t *testing.T) {
 	t.Parallel()
 
 	for want, command := range map[string]advice.Command{
-		"ebb pd health":                         advice.PDHealth.On(""),
-		"ebb scale-in prod -N 4,5 --prune":      advice.ScaleIn.On("prod", 4, 5).With(advice.ThenPrune),
-		"ebb watch -u pd -N '4,[::1]:20160'":    advice.Watch.On("-u pd", 4).WithNodes("[::1]:20160"),
-		"ebb region prod 7":                     advice.Region.On("prod").WithArgs("7"),
-		"ebb prune prod --confirm-dir 'h:/a b'": advice.Prune.On("prod").With(advice.ConfirmDir("h:/a b")),
-		"ebb fence prod --accept-risk=a,b":      advice.Fence.On("prod").With(advice.AcceptRisk("a", "b")),
+		"ebb pd health":                         advice.PDHealth.With(),
+		"ebb scale-in prod -N 4,5 --prune":      advice.ScaleIn.On(prod, 4, 5).With(advice.ThenPrune),
+		"ebb watch -u pd -N '4,[::1]:20160'":    advice.Watch.On(advice.ClusterArgs{Words: "-u pd"}, 4).WithNodes("[::1]:20160"),
+		"ebb region prod 7":                     advice.Region.On(prod).WithArgs("7"),
+		"ebb prune prod --confirm-dir 'h:/a b'": advice.Prune.On(prod).With(advice.ConfirmDir("h:/a b")),
+		"ebb fence prod --accept-risk=a,b":      advice.Fence.On(prod).With(advice.AcceptRisk("a", "b")),
 	} {
 		if got := command.String(); got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -30,11 +35,11 @@ func TestCommandWithoutTopology(t *testing.T) {
 	const elsewhere = " (on the machine that has the topology)"
 
 	for want, command := range map[string]advice.Command{
-		"ebb prune CLUSTER -N 4" + elsewhere:            advice.Prune.On("-u pd:2379", 4),
-		"ebb scale-in CLUSTER -N 4 --prune" + elsewhere: advice.ScaleIn.On("-u pd:2379", 4).With(advice.ThenPrune),
-		"ebb resume CLUSTER" + elsewhere:                {Action: advice.Resume, ClusterArgs: "-u pd:2379", NeedsTopology: true},
-		"ebb resume -u pd:2379":                         advice.Resume.On("-u pd:2379"),
-		"ebb prune prod -u pd:2379 -N 4":                advice.Prune.On("prod -u pd:2379", 4),
+		"ebb prune CLUSTER -N 4" + elsewhere:            advice.Prune.On(pdOnly, 4),
+		"ebb scale-in CLUSTER -N 4 --prune" + elsewhere: advice.ScaleIn.On(pdOnly, 4).With(advice.ThenPrune),
+		"ebb resume CLUSTER" + elsewhere:                {Action: advice.Resume, ClusterArgs: pdOnly, NeedsTopology: true},
+		"ebb resume -u pd:2379":                         advice.Resume.On(pdOnly),
+		"ebb prune prod -u pd:2379 -N 4":                advice.Prune.On(advice.ClusterArgs{Words: "prod -u pd:2379"}, 4),
 	} {
 		if got := command.String(); got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -67,7 +72,7 @@ func TestAlternatives(t *testing.T) {
 func TestRecommendsIgnoresText(t *testing.T) {
 	t.Parallel()
 
-	a := advice.New("later, %v", advice.OneOf(advice.Text("not ebb fence"), advice.Prune.On("prod", 4).Advice()))
+	a := advice.New("later, %v", advice.OneOf(advice.Text("not ebb fence"), advice.Prune.On(prod, 4).Advice()))
 	if !a.Recommends(advice.Prune) || a.Recommends(advice.Fence) {
 		t.Errorf("%q recommends %v, want only prune", a, a.Commands())
 	}
@@ -83,7 +88,7 @@ func TestJSONIsAString(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for _, list := range [][]advice.Advice{read, {advice.New("follow it: %v", advice.Watch.On("prod"))}} {
+	for _, list := range [][]advice.Advice{read, {advice.New("follow it: %v", advice.Watch.On(prod))}} {
 		if got, err := json.Marshal(list); err != nil || string(got) != want {
 			t.Errorf("got %s, %v; want %s", got, err, want)
 		}

@@ -40,31 +40,52 @@ const (
 	Watch         Action = "watch"
 )
 
+// ClusterArgs is how a run has selected its cluster. The zero value selects none.
+type ClusterArgs struct {
+	// Words are the arguments, quoted for a shell, such as "prod --ssh system".
+	Words string
+	// IsPDOnly is set if they name no topology.
+	IsPDOnly bool
+	// IsKube is set under ebb kube run. Words is then the value of [KubeRunVariable].
+	IsKube bool
+}
+
+// WithFlags returns the arguments with further flags, each of which is preceded by a space.
+func (c ClusterArgs) WithFlags(flags string) ClusterArgs {
+	c.Words += flags
+	return c
+}
+
+// AnyCluster is the placeholder for a cluster that the reader has to name.
+var AnyCluster = ClusterArgs{Words: "CLUSTER"}
+
 // On returns the command that runs the action on a cluster and, optionally, on some of its stores.
-// See [Command.ClusterArgs] for the form of clusterArgs.
-func (a Action) On(clusterArgs string, stores ...cluster.StoreID) Command {
+func (a Action) On(clusterArgs ClusterArgs, stores ...cluster.StoreID) Command {
 	return Command{Action: a, ClusterArgs: clusterArgs, Stores: stores}
 }
 
+// With returns the command that runs the action with options, and names no cluster.
+func (a Action) With(options ...Option) Command { return Command{Action: a, Options: options} }
+
 // ResetLimits returns the command that restores the store limits which a killed process has left.
-func ResetLimits(clusterArgs string, stores ...cluster.StoreID) Command {
+func ResetLimits(clusterArgs ClusterArgs, stores ...cluster.StoreID) Command {
 	return Tune.On(clusterArgs, stores...).With(Reset)
 }
 
 // CheckScaleIn returns the advice to use in place of [ScaleIn] for stores whose preflight checks have not
 // run. ebb check runs them, and prints either the scale-in command or the failed checks.
-func CheckScaleIn(clusterArgs string, stores ...cluster.StoreID) Advice {
+func CheckScaleIn(clusterArgs ClusterArgs, stores ...cluster.StoreID) Advice {
 	return New("check the scale-in with: %v", Check.On(clusterArgs, stores...))
 }
 
 // CheckFence returns the advice to use in place of [Fence] for stores whose hosts have not been inspected.
 // The dry run inspects them, and prints a remediation for each store that ebb cannot stop.
-func CheckFence(clusterArgs string, stores ...cluster.StoreID) Advice {
+func CheckFence(clusterArgs ClusterArgs, stores ...cluster.StoreID) Advice {
 	return CheckFirst(Fence.On(clusterArgs, stores...))
 }
 
 // ReplaceTiFlash returns the steps that replace a TiFlash store whose replicas no other store can take.
-func ReplaceTiFlash(clusterArgs string, stores ...cluster.StoreID) Advice {
+func ReplaceTiFlash(clusterArgs ClusterArgs, stores ...cluster.StoreID) Advice {
 	return InOrder("replace the TiFlash, whose data TiKV still has",
 		Text("note the tables in information_schema.tiflash_replica"),
 		Text("lower their replicas to the number of other TiFlash stores with ALTER TABLE ... SET TIFLASH REPLICA"),
@@ -95,12 +116,8 @@ func CheckFirst(c Command) Advice {
 
 // Command is a command line of ebb.
 type Command struct {
-	Action Action
-
-	// ClusterArgs holds the arguments with which this run selected the cluster and logged in to its
-	// hosts, such as "prod --ssh system". They are already quoted for a shell, and begin with -u only
-	// if they name no topology. Under ebb kube run, they are the value of [KubeRunVariable].
-	ClusterArgs string
+	Action      Action
+	ClusterArgs ClusterArgs
 
 	// Args are positional arguments other than the cluster, such as the ID of a Region.
 	Args []string
@@ -155,22 +172,22 @@ func (c Command) Advice() Advice { return New("%v", c) }
 // topology has the directories of a store.
 func (c Command) lacksTopology() bool {
 	needsTopology := c.NeedsTopology || c.Action == Prune || c.Has(ThenPrune) || c.Has(Rebuild)
-	return needsTopology && strings.HasPrefix(c.ClusterArgs, "-u ")
+	return needsTopology && c.ClusterArgs.IsPDOnly
 }
 
 // String returns the command line, quoted for a POSIX shell. If the command needs a topology that this run
 // does not have, the line has a placeholder for the cluster, and is followed by where to run it.
 func (c Command) String() string {
-	if IsKube(c.ClusterArgs) {
+	if c.ClusterArgs.IsKube {
 		return c.formatForKube()
 	}
 
 	if c.lacksTopology() {
-		c.ClusterArgs = "CLUSTER"
+		c.ClusterArgs = AnyCluster
 		return c.String() + " (on the machine that has the topology)"
 	}
 
-	return c.format("ebb", string(c.Action), c.ClusterArgs)
+	return c.format("ebb", string(c.Action), c.ClusterArgs.Words)
 }
 
 // format returns the words, followed by the arguments, targets and options of the command.

@@ -8,7 +8,7 @@ import (
 )
 
 // KubeRunVariable is the environment variable in which ebb kube run passes the start of its own command line, up to
-// and including "--". Its value takes the place of [Command.ClusterArgs].
+// and including "--".
 const KubeRunVariable = "EBB_KUBE_RUN"
 
 // kubeSteps takes the place of every command that does not work on Kubernetes.
@@ -23,12 +23,9 @@ func KubeCommands() []string {
 	return []string{"audit", "cancel-offline", "check", "diagnose", "display", "operator", "orphans", "region", "scale-in", "store", "tune", "watch"}
 }
 
-// IsKube reports whether clusterArgs select a cluster through ebb kube run.
-func IsKube(clusterArgs string) bool { return strings.HasSuffix(clusterArgs, " --") }
-
 // Tiup returns a, which is advice to use tiup. On Kubernetes, it returns a reference to the steps that work there.
-func Tiup(clusterArgs string, a Advice) Advice {
-	if IsKube(clusterArgs) {
+func Tiup(clusterArgs ClusterArgs, a Advice) Advice {
+	if clusterArgs.IsKube {
 		return Text(kubeSteps)
 	}
 
@@ -38,7 +35,7 @@ func Tiup(clusterArgs string, a Advice) Advice {
 // IsAvailable reports whether the command can run on its cluster. It is false if ebb kube run refuses the action.
 func (c Command) IsAvailable() bool {
 	name, _, _ := strings.Cut(string(c.Action), " ")
-	return !IsKube(c.ClusterArgs) || slices.Contains(KubeCommands(), name)
+	return !c.ClusterArgs.IsKube || slices.Contains(KubeCommands(), name)
 }
 
 // formatForKube returns the command as a line of ebb kube run.
@@ -50,7 +47,7 @@ func (c Command) formatForKube() string {
 	// TiDB Operator owns the pods and their volumes.
 	c.Options = lists.Without(c.Options, func(o Option) bool { return slices.Contains([]Option{ThenPrune, CleanupLater, CleanupNever}, o) })
 
-	line := c.format(c.ClusterArgs, string(c.Action))
+	line := c.format(c.ClusterArgs.Words, string(c.Action))
 	if c.Action == CancelOffline { // ebb kube run checks this condition
 		return "if the spec keeps the pod: " + line
 	}

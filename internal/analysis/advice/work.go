@@ -72,8 +72,8 @@ type RebuildStatus struct {
 	Continue Advice `json:"continue,omitzero"`
 }
 
-// Rebuilds returns the unfinished rebuilds, sorted by store. See [Command] for clusterArgs.
-func (all Works) Rebuilds(clusterArgs string) (list []RebuildStatus) {
+// Rebuilds returns the unfinished rebuilds, sorted by store.
+func (all Works) Rebuilds(clusterArgs ClusterArgs) (list []RebuildStatus) {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		if !all[id].Rebuilds {
 			continue
@@ -108,7 +108,7 @@ func (r RebuildStatus) String() string {
 }
 
 // Advise returns the command that continues the rebuild or, while a process runs it, the one that follows it.
-func (r RebuildStatus) Advise(clusterArgs string) Advice {
+func (r RebuildStatus) Advise(clusterArgs ClusterArgs) Advice {
 	if r.RunBy != "" {
 		return New("follow the rebuild of store %d: %v", r.StoreID, Watch.On(clusterArgs))
 	}

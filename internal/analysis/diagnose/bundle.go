@@ -43,7 +43,7 @@ func Import(r io.Reader) (*Evidence, error) {
 	case err != nil:
 		return nil, err
 	case ev.Snapshot == nil || ev.Forecast == nil:
-		return nil, fmt.Errorf("the file was not written by %v", advice.Diagnose.On("").With(advice.Bundle("FILE")))
+		return nil, fmt.Errorf("the file was not written by %v", advice.Diagnose.With(advice.Bundle("FILE")))
 	}
 
 	return validateEvidence(&ev)

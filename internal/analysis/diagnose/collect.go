@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/movement"
@@ -188,7 +189,7 @@ func CollectEach(
 // Regions or nothing is known to prevent PD from adding the replicas. It also returns nil if stats show that PD
 // would have to list too many Regions.
 func CheckUnderReplicated(
-	ctx context.Context, pd Reader, snap *cluster.Snapshot, stats *cluster.RegionStats, clusterArgs string,
+	ctx context.Context, pd Reader, snap *cluster.Snapshot, stats *cluster.RegionStats, clusterArgs advice.ClusterArgs,
 ) *finding.Finding {
 	c := newCollector(pd, snap, CollectOptions{})
 	c.ClusterArgs, c.Stats = clusterArgs, *stats

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"testing"
 
+	"ebb/internal/analysis/advice"
 	"ebb/pdclient/cluster"
 )
 
@@ -65,7 +66,7 @@ func TestCheckUnderReplicatedSkipsLongList(t *testing.T) {
 	for regions, want := range map[int]int{1000: 1, 1_000_000: 0} {
 		pd := &listCountingPD{fakePD: newHealthyCluster(5, 0)}
 		stats := &cluster.RegionStats{Regions: regions, PeerCount: map[cluster.StoreID]int{1: 2 * regions}}
-		CheckUnderReplicated(t.Context(), pd, pd.snap, stats, "")
+		CheckUnderReplicated(t.Context(), pd, pd.snap, stats, advice.ClusterArgs{})
 
 		if pd.lists != want {
 			t.Errorf("%d Regions: read the list %d times, want %d", regions, pd.lists, want)

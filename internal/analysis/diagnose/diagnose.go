@@ -276,7 +276,7 @@ func mustFindCheck(name string) SnapshotCheck {
 
 // Check returns at least one finding for each check. Causes in stages that do not refuse a scale-in, such as store
 // conditions, yield at most a warning. clusterArgs selects the cluster in advice.
-func Check(snap *cluster.Snapshot, clusterArgs string, checks ...SnapshotCheck) (list []finding.Finding) {
+func Check(snap *cluster.Snapshot, clusterArgs advice.ClusterArgs, checks ...SnapshotCheck) (list []finding.Finding) {
 	for _, c := range checks {
 		a := newAnalyzer(newEvidence(snap))
 		a.ClusterArgs = clusterArgs

@@ -24,7 +24,8 @@ type Evidence struct {
 
 	// ClusterArgs holds the command-line arguments that select the cluster. Certificates holds the TLS options
 	// that pd-ctl and curl need to reach PD.
-	ClusterArgs, Certificates string `json:"-"`
+	ClusterArgs  advice.ClusterArgs `json:"-"`
+	Certificates string             `json:"-"`
 
 	*cluster.Snapshot `json:"snapshot"`
 	Subjects

@@ -213,9 +213,7 @@ func (a *analyzer) command(action advice.Action, stores ...*cluster.Store) advic
 }
 
 // clusterArgs returns the arguments that select the cluster, or a placeholder.
-func (a *analyzer) clusterArgs() string {
-	return cmp.Or(a.ClusterArgs, "CLUSTER")
-}
+func (a *analyzer) clusterArgs() advice.ClusterArgs { return cmp.Or(a.ClusterArgs, advice.AnyCluster) }
 
 // pdctl returns a pd-ctl command line.
 func (a *analyzer) pdctl(format string, args ...any) string {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/liveness"
 	"ebb/pdclient/cluster"
 )
@@ -51,7 +52,7 @@ func Preliminary(ev *Evidence) (lines []string) {
 // returns "" if no inspection was attempted.
 func DescribeProcess(id cluster.StoreID, p liveness.Process) string {
 	hosts := map[cluster.StoreID]liveness.Process{id: p}
-	if explained := liveness.ExplainSilentStores(hosts, ""); len(explained) > 0 {
+	if explained := liveness.ExplainSilentStores(hosts, advice.ClusterArgs{}); len(explained) > 0 {
 		return explained[0].Summary
 	}
 

@@ -95,7 +95,7 @@ type remedy struct {
 func manual(text string) []remedy { return []remedy{{text: text}} }
 
 // expand fills in the template for the given stores.
-func (r remedy) expand(filled *strings.Replacer, clusterArgs string, ids []cluster.StoreID) advice.Advice {
+func (r remedy) expand(filled *strings.Replacer, clusterArgs advice.ClusterArgs, ids []cluster.StoreID) advice.Advice {
 	if r.command.Action == "" {
 		return advice.Text(filled.Replace(r.text))
 	}
@@ -438,7 +438,7 @@ func (h *Process) HasUnknownFault() bool {
 
 // ExplainSilentStores returns findings that explain why stores send no heartbeats, one per distinct fault, with the
 // fastest remediation first. clusterArgs selects the cluster in advice.
-func ExplainSilentStores(hosts map[cluster.StoreID]Process, clusterArgs string) (list []finding.Finding) {
+func ExplainSilentStores(hosts map[cluster.StoreID]Process, clusterArgs advice.ClusterArgs) (list []finding.Finding) {
 	alike := func(id cluster.StoreID) string {
 		h := hosts[id]
 		if h.State == "" {

@@ -20,7 +20,7 @@ func DescribeReturnedStore(s *cluster.Store, leaders int) string {
 
 // RemovalAdvice returns how to remove a rejoined store. The store is fenced if it has leaders unknown
 // to PD or has no Regions. Otherwise it is scaled in, so that PD migrates its Regions.
-func RemovalAdvice(s *cluster.Store, leaders int, clusterArgs string) advice.Advice {
+func RemovalAdvice(s *cluster.Store, leaders int, clusterArgs advice.ClusterArgs) advice.Advice {
 	if leaders <= s.LeaderCount && s.RegionCount > 0 {
 		return advice.CheckScaleIn(clusterArgs, s.ID)
 	}

@@ -15,7 +15,7 @@ type UnjoinedNode struct {
 }
 
 // Explain returns a problem if the node fails to start, and otherwise a warning. clusterArgs selects the cluster in advice.
-func (n *UnjoinedNode) Explain(clusterArgs string) finding.Finding {
+func (n *UnjoinedNode) Explain(clusterArgs advice.ClusterArgs) finding.Finding {
 	h := &n.Process
 	filled := placeholderReplacer([]cluster.StoreID{0}, map[cluster.StoreID]Process{0: *h})
 	f := finding.Finding{Result: finding.Warning, Summary: "node " + n.Address + " of the topology is not in PD"}

@@ -383,7 +383,7 @@ func (l *Summary) Findings(lossRemedy advice.Advice) (list []finding.Finding) {
 // the dead stores that the Regions need, or else to scale in. canLeave is set if the preflight checks of
 // that scale-in have passed.
 func (l *Summary) SuddenLossFindings(
-	clusterArgs string, canLeave bool, tables map[cluster.Table]cluster.TableInfo, dead []*cluster.Store,
+	clusterArgs advice.ClusterArgs, canLeave bool, tables map[cluster.Table]cluster.TableInfo, dead []*cluster.Store,
 ) []finding.Finding {
 	next := advice.New("do not power them off; scale them in, which migrates the Regions first: %v",
 		advice.ScaleIn.On(clusterArgs, l.Stores...))

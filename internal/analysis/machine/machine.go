@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/text/shellword"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -103,8 +104,8 @@ type Cluster struct {
 	// Name is tiup's name of the cluster, or "" if it is unknown.
 	Name string `json:"-"`
 	// ClusterArgs are the arguments that select the cluster in advice.
-	ClusterArgs string      `json:"-"`
-	Components  []Component `json:"components,omitempty"`
+	ClusterArgs advice.ClusterArgs `json:"-"`
+	Components  []Component        `json:"components,omitempty"`
 	// NeedsTSO and NeedsScheduling are set if PD runs with microservices, and does not take over that service
 	// when its last server stops.
 	NeedsTSO        bool `json:"needs_tso,omitempty"`

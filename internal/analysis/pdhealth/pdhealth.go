@@ -83,7 +83,7 @@ type Health struct {
 	// Services has the states of PD's microservices. It is empty if PD cannot write.
 	Services machine.Cluster `json:"-"`
 	// ClusterArgs is the arguments that select the cluster in advice.
-	ClusterArgs string `json:"-"`
+	ClusterArgs advice.ClusterArgs `json:"-"`
 }
 
 // MembersIn returns the members in one of the states.

@@ -398,7 +398,7 @@ func (j *Job) NeedsTopology() bool {
 
 // RepeatCommand returns a command line that does the work of the job for some of its stores. It has no accepted risks and
 // no overrides, because anyone can forge a job, and no flags for the protections, which apply anyway.
-func (j *Job) RepeatCommand(clusterArgs string, stores []StoreSpec) advice.Command {
+func (j *Job) RepeatCommand(clusterArgs advice.ClusterArgs, stores []StoreSpec) advice.Command {
 	spec := &j.Spec
 	isScaleIn := j.Traits().Drains
 	c := advice.Action(j.Command).On(clusterArgs).WithNodes(lists.Map(stores, func(s StoreSpec) string { return s.Key() })...)

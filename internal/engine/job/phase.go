@@ -230,8 +230,8 @@ func (o *Observation) IsStopped(j *Job) bool {
 	return j.Spec.QueueStopper() != nil || slices.ContainsFunc(j.Spec.Stores, func(s StoreSpec) bool { return o.HasConflict(j, &s) })
 }
 
-// ContinueCommand returns the command that does the remaining work of a job. See [advice.Command] for clusterArgs.
-func (o *Observation) ContinueCommand(j *Job, clusterArgs string) advice.Command {
+// ContinueCommand returns the command that does the remaining work of a job.
+func (o *Observation) ContinueCommand(j *Job, clusterArgs advice.ClusterArgs) advice.Command {
 	if o.IsStopped(j) { // ebb resume would start no store
 		return j.RepeatCommand(clusterArgs, o.Remaining(j))
 	}

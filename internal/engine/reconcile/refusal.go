@@ -18,7 +18,7 @@ import (
 // An advisor builds the commands with which an operator continues. It is a value, and is safe for concurrent use.
 type advisor struct {
 	// clusterArgs and sshFlags select the cluster and the login. sameCommand is that of [Config].
-	clusterArgs string
+	clusterArgs advice.ClusterArgs
 	sshFlags    string
 	sameCommand func(nodes []string, options ...advice.Option) string
 	// needsYes is set if a flag has approved the command, so that its repetition needs one too.
@@ -125,7 +125,7 @@ func (a advisor) queueCommand(d job.StoreDecision) advice.Command {
 func (r *Reconciler) WithOwnFlags(c advice.Command) advice.Command { return r.advisor.withOwnFlags(c) }
 
 func (a advisor) withOwnFlags(c advice.Command) advice.Command {
-	c.ClusterArgs += a.sshFlags
+	c.ClusterArgs = c.ClusterArgs.WithFlags(a.sshFlags)
 
 	if a.request == nil || len(a.request.Command.Overrides) == 0 {
 		return c

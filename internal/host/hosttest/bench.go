@@ -87,8 +87,8 @@ func NewBench(t *testing.T) *Bench {
 	b.Input = &host.Cluster{
 		ReloadTopology: func() *topology.Topology { return b.Input.Topology },
 
-		PruneWith: advice.Prune.On("prod"),
-		Request:   preflight.Request{PD: b, ClusterArgs: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
+		PruneWith: advice.Prune.On(advice.ClusterArgs{Words: "prod"}),
+		Request:   preflight.Request{PD: b, ClusterArgs: advice.ClusterArgs{Words: "prod"}, Topology: "topology.yaml", Editor: editor{b: b}},
 		Snap:      clustertest.Snapshot(b.AllStores...),
 		State:     b,
 		Removed:   state.RemovedHosts{},

@@ -27,7 +27,7 @@ import (
 type Inventory struct {
 	Cluster string
 	// ClusterArgs are the arguments that select the cluster in suggested commands.
-	ClusterArgs string
+	ClusterArgs advice.ClusterArgs
 	// Topology is nil if the cluster was named only by its PD endpoints.
 	Topology *topology.Topology
 	// Snapshot is nil when PD could not be read.

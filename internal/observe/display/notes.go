@@ -31,7 +31,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 
 	findings := diagnose.Check(inv.Snapshot, inv.ClusterArgs, diagnose.InvalidAddress, diagnose.PartitionedStore, diagnose.LowSpace)
 
-	processes := liveness.ExplainSilentStores(liveness.ProcessesOfDeadStores(snap, inv.Hosts), "")
+	processes := liveness.ExplainSilentStores(liveness.ProcessesOfDeadStores(snap, inv.Hosts), advice.ClusterArgs{})
 
 	for _, f := range slices.Concat(findings, processes) {
 		if f.Result == finding.Warning || f.Result == finding.Problem || f.Result == finding.Inconclusive && f.Stores != nil {

@@ -82,7 +82,7 @@ func TestPreliminaryReportsPDOutage(t *testing.T) {
 
 				opts := session.Options{PDEndpoints: pd.URLs()}
 				if tt.want != "" {
-					want = []string{"early result: " + tt.want + "; details: ebb pd health " + opts.Flags()}
+					want = []string{"early result: " + tt.want + "; details: ebb pd health " + opts.Args().Words}
 				}
 
 				// The snapshot fails in some of the cases.

@@ -26,7 +26,7 @@ func TestAdviceKeepsTheOptions(t *testing.T) {
 
 		got := s.advise(&operators.Orphan{Decision: operators.Decision{Reason: operators.ReasonPDRepairs}}).Line()
 
-		want := advice.OrphansApply.On("").With(test.want...).With(advice.IncludeWait).String()
+		want := advice.OrphansApply.With(test.want...).With(advice.IncludeWait).String()
 		if !strings.HasSuffix(got, want) {
 			t.Errorf("%s: got %q, want the command %q", test.name, got, want)
 		}

@@ -236,7 +236,7 @@ func findLeaving(ctx context.Context, r *reconcile.Reconciler, names []string) (
 }
 
 // selectLeaving returns the nodes that are not Up. It returns a refusal if there are nodes, and all are Up.
-func selectLeaving(nodes []topology.Node, clusterArgs string) ([]topology.Node, error) {
+func selectLeaving(nodes []topology.Node, clusterArgs advice.ClusterArgs) ([]topology.Node, error) {
 	leaving := lists.Without(nodes, isUp)
 	if len(leaving) == 0 && len(nodes) > 0 {
 		start := advice.New("to start one, %v", advice.CheckScaleIn(clusterArgs, session.StoreIDs(nodes)...))

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
@@ -26,7 +27,7 @@ func TestSelectLeaving(t *testing.T) {
 		{"one is Up", []topology.Node{up, offline}, []cluster.StoreID{2}, failure.None},
 		{"a Tombstone store can still have Regions", []topology.Node{tombstone}, []cluster.StoreID{3}, failure.None},
 	} {
-		leaving, err := selectLeaving(test.nodes, "prod")
+		leaving, err := selectLeaving(test.nodes, advice.ClusterArgs{Words: "prod"})
 		if failure.KindOf(err) != test.wantKind {
 			t.Errorf("%s: got the error %v, want kind %d", test.name, err, test.wantKind)
 		}

@@ -141,7 +141,7 @@ func (r *restorer) commandFor(until string) string {
 	}
 
 	command := advice.PDRestore.On(r.sess.ClusterArgs)
-	if id := r.sess.Options.ClusterID; id != 0 && !strings.Contains(r.sess.ClusterArgs, advice.FlagClusterID) {
+	if id := r.sess.Options.ClusterID; id != 0 {
 		command = command.With(advice.ClusterID(id))
 	}
 

@@ -95,7 +95,7 @@ type View struct {
 	// IsRebuild is set for force-remove --rebuild.
 	IsRebuild bool
 	// ClusterArgs is the arguments that selected the cluster, for use in suggested commands.
-	ClusterArgs string
+	ClusterArgs advice.ClusterArgs
 	// FlagOwner is the command that has the flags which the plan suggests, or "" for the command that shows the plan.
 	FlagOwner advice.Action
 	// Verbose also lists the checks that passed.

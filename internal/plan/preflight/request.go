@@ -20,7 +20,7 @@ type Request struct {
 	PD      change.PDClient
 	Targets []Target
 	// ClusterArgs holds the command-line arguments that select the cluster. It is used in advice.
-	ClusterArgs string
+	ClusterArgs advice.ClusterArgs
 	// EvictLeader adds the stores to PD's evict-leader scheduler.
 	EvictLeader bool
 	// Risks are the values of --accept-risk.
