@@ -3,7 +3,6 @@ package cmd
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -132,7 +131,7 @@ func (o *auditOptions) run(ctx context.Context, env *Env, args []string) error {
 		return cmp.Or(readErr, newNoSamplesError())
 	case len(o.nodes) > 0:
 		return cmp.Or(readErr, failure.Inconclusive.New("no entry matches -N "+strings.Join(o.nodes, ","),
-			advice.New("to show all entries: %v", advice.Audit.On(sess.ClusterArgs)).Line()))
+			"to show all entries: %v", advice.Audit.On(sess.ClusterArgs)))
 	}
 
 	report := o.newReport(env, args, sess, doc)
@@ -226,7 +225,7 @@ func (doc *auditDocument) writeNotes(env *Env, clusterArgs advice.ClusterArgs, w
 	}
 
 	for _, next := range slices.Sorted(maps.Keys(todo)) {
-		env.Streams.Err.Hang("", fmt.Sprintf(next, cluster.StoresText(todo[next]), commands[next]))
+		env.Streams.Err.Hangf("", next, cluster.StoresText(todo[next]), commands[next])
 	}
 
 	for _, rebuild := range works.Rebuilds(clusterArgs) {

@@ -2,7 +2,6 @@ package cmd
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
@@ -105,8 +104,8 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 	if len(o.nodes) == 0 && o.picker != nil && !o.canPickStores(env) {
 		return failure.InvalidInput.New(
 			"no node specified",
-			fmt.Sprintf("select nodes with -N, as listed by %v; see %s --help",
-				advice.Display.On(o.adviceArgs(env, args)), c.CommandPath()),
+			"select nodes with -N, as listed by %v; see %s --help",
+			advice.Display.On(o.adviceArgs(env, args)), c.CommandPath(),
 		)
 	}
 
@@ -172,12 +171,12 @@ func (o *changeOptions) newReconciler(c *cobra.Command, env *Env) (*reconcile.Re
 		Interactive: !o.yes,
 		Digest:      o.digest,
 		Overrides:   o.overrides,
-		SameCommand: func(nodes []string, options ...advice.Option) string {
+		SameCommand: func(nodes []string, options ...advice.Option) advice.Advice {
 			if c.Name() == change.OpForceRemove && o.ClusterID == 0 { // its --yes requires the ID
 				options = append([]advice.Option{advice.ClusterID(sess.ClusterID())}, options...)
 			}
 
-			return env.commandWithApproval(nodes, options)
+			return advice.Run(env.commandWithApproval(nodes, options))
 		},
 		DryRun:      o.dryRun,
 		Limits:      o.limits,

@@ -96,7 +96,7 @@ second question, and the exit status reflects that one.` +
 			case opts.pick < 1 || named && c.Flags().Changed("pick"):
 				return failure.InvalidInput.New(
 					"--pick must be at least 1, and cannot be used with -N or --zone",
-					"for example: "+advice.Check.On(opts.adviceArgs(env, args)).With(advice.Pick(3)).String(),
+					"for example: %v", advice.Check.On(opts.adviceArgs(env, args)).With(advice.Pick(3)),
 				)
 			case opts.lost && !named:
 				return failure.InvalidInput.New("--lost requires -N or --zone", "select the stores whose loss you want to check")
@@ -239,8 +239,8 @@ func (o *checkOptions) selectNodes(sess *session.Session, names []string) ([]top
 		if value == "" || len(inZone) == 0 {
 			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("no store has the label %s", zone),
-				"use LABEL=VALUE, such as --zone zone=eu-1; to list the labels: "+
-					advice.Display.On(sess.ClusterArgs).With(advice.Wide).String(),
+				"use LABEL=VALUE, such as --zone zone=eu-1; to list the labels: %v",
+				advice.Display.On(sess.ClusterArgs).With(advice.Wide),
 			)
 		}
 

@@ -101,7 +101,7 @@ func (c *storePicker) emptyError(env *Env, sess *session.Session) error {
 		return failure.None.New(c.emptyMessage, "")
 	}
 
-	return c.emptyKind.New(c.emptyMessage, c.emptyHint+" "+c.emptyAction.On(sess.ClusterArgs).String())
+	return c.emptyKind.New(c.emptyMessage, "%s %v", c.emptyHint, c.emptyAction.On(sess.ClusterArgs))
 }
 
 // formatNodeOptions returns one aligned line per node, omitting empty columns. Every node must have a

@@ -194,7 +194,7 @@ second. The bash script requires bash 4.1 or later.` + exitStatus(ExitDone,
 				return c.Root().GenBashCompletionV2(out, true)
 			}
 
-			return failure.InvalidInput.New("expected the name of one supported shell", oneOfHint(shells))
+			return failure.InvalidInput.New("expected the name of one supported shell", "%s", oneOfHint(shells))
 		},
 	}
 }

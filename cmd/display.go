@@ -8,11 +8,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/observe/display"
 	"ebb/internal/observe/probe"
 	"ebb/internal/operation/throttle"
+	"ebb/internal/x/lists"
 	"ebb/topology"
 )
 
@@ -75,7 +77,7 @@ values of a zone now and after the scale-in.
 func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error {
 	for _, role := range o.roles {
 		if roles := topology.Roles(); !slices.Contains(roles, topology.Role(role)) {
-			return failure.InvalidInput.Wrap(fmt.Errorf("unknown role %q", role), oneOfHint(roles))
+			return failure.InvalidInput.Wrap(fmt.Errorf("unknown role %q", role), "%s", oneOfHint(roles))
 		}
 	}
 
@@ -103,7 +105,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 	}
 
 	if o.isJSON() { // the session has printed the warning
-		doc.Notes = append(sess.RestoreNotes(), doc.Notes...)
+		doc.Notes = append(lists.Map(sess.RestoreNotes(), advice.Text), doc.Notes...)
 	}
 
 	if err := doc.Filter(&inv.Match, o.nodes, o.roles); err != nil && inv.Snapshot != nil {

@@ -174,23 +174,23 @@ func (e *Env) runChild(ctx context.Context, path string, args []string, replace 
 
 // resumeHint returns the hint for resuming an operation. resume is the zero value if repeating the command
 // is enough.
-func (e *Env) resumeHint(resume advice.Advice) string {
+func (e *Env) resumeHint(resume advice.Advice) advice.Advice {
 	if !resume.IsZero() {
-		return resume.Line()
+		return resume
 	}
 
-	return "to resume: " + e.sameCommand()
+	return advice.New("to resume: %v", e.sameCommand())
 }
 
 // sameCommand returns the current command line, quoted for a shell, with -N added for stores that were
 // picked interactively.
-func (e *Env) sameCommand() string {
+func (e *Env) sameCommand() advice.Advice {
 	args := e.Args
 	if e.resumeArgs != nil {
 		args = e.resumeArgs
 	}
 
-	return e.formatCommand(withoutDigest(args))
+	return advice.Run(e.formatCommand(withoutDigest(args)))
 }
 
 // withoutDigest removes --digest from a command that resumes, because the plan for the remaining work has another one.

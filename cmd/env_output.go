@@ -12,27 +12,28 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/runlog"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
+	"ebb/internal/text/prose"
 	"ebb/internal/text/shellword"
-	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
 // printMessage prints a labelled message on stderr, or a messageDocument with -o json.
 func (e *Env) printMessage(kind messageKind, format string, args ...any) {
-	switch text, screen := fmt.Sprintf(format, args...), e.Streams.Err; {
+	switch text, screen := prose.Format(format, args...), e.Streams.Err; {
 	case e.wantsJSON():
-		e.Log.Info("message", "text", string(kind)+": "+text)
-		e.printJSONMessage(messageDocument{newEnvelope(string(kind), e.clusterID()), text})
+		e.Log.Info("message", "text", string(kind)+": "+text.String())
+		e.printJSONMessage(messageDocument{newEnvelope(string(kind), e.clusterID()), text.String()})
 	case kind == kindHint:
 		e.Streams.Hint("%s", text)
 	case kind == kindNote:
-		screen.Hang("note: ", text)
+		screen.Hangf("note: ", "%v", text)
 	default:
 		label := screen.Paint(ui.Yellow, string(kind)+":")
-		screen.Hang(label+" ", text)
+		screen.Hangf(label+" ", "%v", text)
 	}
 }
 
@@ -43,7 +44,7 @@ func (e *Env) noteUnlogged(text string) {
 		return
 	}
 
-	e.Streams.Err.HangUnobserved("note: ", text)
+	e.Streams.Err.HangUnobserved("note: ", prose.Plain(text))
 }
 
 // printConclusion prints the last lines of a command: what it has achieved, why it has stopped, what remains, and
@@ -66,7 +67,7 @@ func (e *Env) printConclusion(err error, code ExitCode) {
 
 	c.PrintRemarks(e.Streams.Err)
 
-	for _, hint := range lists.AppendNew(c.Hints, failure.Hints(err)...) {
+	for _, hint := range advice.AppendNew(c.Hints, failure.Hints(err)...) {
 		e.Streams.Hint("%s", hint)
 	}
 }

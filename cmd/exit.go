@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/failure"
 )
@@ -111,7 +112,7 @@ func hasErrorType[E error](err error) bool {
 }
 
 // resultError converts a result to an error of the matching kind.
-func resultError(r finding.Result, text, hint string) error {
+func resultError(r finding.Result, text string, hint advice.Advice) error {
 	kind := failure.Refused
 
 	switch r {
@@ -121,5 +122,5 @@ func resultError(r finding.Result, text, hint string) error {
 		kind = failure.Inconclusive
 	}
 
-	return kind.New(text, hint)
+	return kind.New(text, "%v", hint)
 }

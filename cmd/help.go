@@ -287,13 +287,19 @@ func commandList(c *cobra.Command, group string) (list string) {
 var firstColumn = regexp.MustCompile(`^ *\S+(?: \S+)*?  +|^ *`)
 
 // reflow rewraps the lines that exceed width, together with their continuation lines, which have the same
-// hanging indent. A width of 0 disables wrapping.
+// hanging indent. An indented line that is a paragraph of its own is an example, and stays as it is. A width of 0 disables
+// wrapping.
 func reflow(text string, width int) string {
 	var wrapped []string
 
 	for lines := strings.Split(text, "\n"); len(lines) > 0; {
 		head := firstColumn.FindString(lines[0])
 		rest := lines[0][len(head):]
+
+		if isIndented := head != "" && strings.TrimSpace(head) == ""; isIndented && isParagraph(wrapped, lines[1:]) {
+			wrapped, lines = append(wrapped, lines[0]), lines[1:]
+			continue
+		}
 
 		tooLong := width > 0 && ui.Width(lines[0]) > width
 
@@ -309,4 +315,10 @@ func reflow(text string, width int) string {
 	}
 
 	return strings.Join(wrapped, "\n")
+}
+
+// isParagraph reports whether the line between two lists of lines follows an empty line or a colon, and ends its paragraph.
+func isParagraph(before, after []string) bool {
+	isFirst := len(before) == 0 || before[len(before)-1] == "" || strings.HasSuffix(before[len(before)-1], ":")
+	return isFirst && (len(after) == 0 || after[0] == "")
 }

@@ -74,20 +74,6 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-// A command in advice must stay on one line, so that it can be copied.
-func TestCommandsAreNeverWrapped(t *testing.T) {
-	for _, c := range commands(t) {
-		if !c.Runnable() || !c.HasParent() || c.Hidden {
-			continue
-		}
-
-		command := c.CommandPath() + " topology.yaml -N 10.0.1.4:20160,10.0.1.5:20160"
-		if lines := ui.HangLines("", "run: "+command, 40); !strings.HasSuffix(lines[len(lines)-1], command) {
-			t.Errorf("%q is wrapped: add it to ebbCommand in package ui", lines)
-		}
-	}
-}
-
 // TestCommandsAreDocumented checks that the help of every command has the same structure.
 func TestCommandsAreDocumented(t *testing.T) {
 	for _, c := range commands(t) {
@@ -258,5 +244,14 @@ func TestHelpOfCauses(t *testing.T) {
 				t.Errorf("%s: markup, or more than 80 columns: %s", cause.Help(), line)
 			}
 		}
+	}
+}
+
+func TestReflowKeepsExamples(t *testing.T) {
+	const text = "To check a store:\n\n  ebb check prod -N 4 -r --jq .scale_in.safe\n\n  - an item of a list that is too long\n  - another\n"
+
+	want := strings.Replace(text, "that is too", "that is\n  too", 1)
+	if got := reflow(text, 32); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -13,8 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
 	"ebb/internal/migration/progress"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -195,7 +197,7 @@ func (r *reporter) closeHook(ctx context.Context, err error, changed bool) {
 	message := r.env.Command.CommandPath() + " succeeded"
 	if err != nil {
 		ended := fmt.Sprintf("%s exited with status %d: %v", r.env.Command.CommandPath(), exitCodeOf(err), err)
-		message = strings.Join(append([]string{ended}, failure.Hints(err)...), "\n")
+		message = strings.Join(append([]string{ended}, lists.Map(failure.Hints(err), advice.Advice.String)...), "\n")
 	}
 
 	r.mu.Lock()

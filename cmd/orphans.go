@@ -180,7 +180,7 @@ func (o *orphansOptions) list(ctx context.Context, _ *session.Session, survey *o
 		}
 
 		ids := lists.Map(report.Stores, func(g operators.RemovedStore) cluster.StoreID { return g.ID })
-		render.Orphans(out, peers+" on "+cluster.StoresText(ids), report.Orphans)
+		render.Orphans(out, peers+" on "+cluster.StoresText(ids), report.Orphans, survey.Advise)
 	})
 
 	survey.WarnMissingReplicas(ctx)

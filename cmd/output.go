@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/cli/tiupflag"
 	"ebb/internal/cli/ui"
@@ -61,7 +62,7 @@ var outputFormats = []string{outputText, outputJSON}
 func (o *outputOptions) validate(options jq.Options) (err error) {
 	switch {
 	case !slices.Contains(outputFormats, o.format):
-		return failure.InvalidInput.Wrap(fmt.Errorf("unknown output format %q", o.format), oneOfHint(outputFormats))
+		return failure.InvalidInput.Wrap(fmt.Errorf("unknown output format %q", o.format), "%s", oneOfHint(outputFormats))
 	case o.filter == "" && o.raw:
 		return failure.InvalidInput.New(
 			"--raw-output requires --jq",
@@ -147,7 +148,7 @@ type errorDocument struct {
 	// Message describes the operation, its object, and why it failed.
 	Message string `json:"message"`
 	// Hints suggest a remediation, usually with the next command.
-	Hints []string `json:"hints,omitempty"`
+	Hints []advice.Advice `json:"hints,omitempty"`
 	// Log is the path of the log file of the run, if it has one.
 	Log string `json:"log,omitempty"`
 	// Code is the name of the exit code.
@@ -181,16 +182,16 @@ type notifier struct {
 	conclusion render.Conclusion
 }
 
-func (n *notifier) Note(text string) { n.printMessage(kindNote, text) }
-func (n *notifier) Warn(text string) { n.printMessage(kindWarning, text) }
-func (n *notifier) Hint(text string) { n.printMessage(kindHint, text) }
+func (n *notifier) Note(text advice.Advice) { n.printMessage(kindNote, text) }
+func (n *notifier) Warn(text advice.Advice) { n.printMessage(kindWarning, text) }
+func (n *notifier) Hint(text advice.Advice) { n.printMessage(kindHint, text) }
 
-func (n *notifier) Progress(text string, once bool) {
+func (n *notifier) Progress(text advice.Advice, once bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
 	if once {
-		if _, isRepeated := n.env.printedOnce.LoadOrStore(text, true); isRepeated {
+		if _, isRepeated := n.env.printedOnce.LoadOrStore(text.String(), true); isRepeated {
 			return
 		}
 	}
@@ -206,27 +207,27 @@ func (n *notifier) Activity(text string) {
 		return
 	}
 
-	n.Progress(text, true)
+	n.Progress(advice.Text(text), true)
 }
 
-func (n *notifier) Conclude(part session.ConclusionPart, text string) {
+func (n *notifier) Conclude(part session.ConclusionPart, text advice.Advice) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	n.env.Log.Info("conclusion", "text", text)
+	n.env.Log.Info("conclusion", "text", text.String())
 
 	switch c := &n.conclusion; part {
 	case session.Result:
-		c.Results = lists.AppendNew(c.Results, text)
+		c.Results = lists.AppendNew(c.Results, text.String())
 	case session.Remark:
-		c.Remarks = lists.AppendNew(c.Remarks, text)
+		c.Remarks = advice.AppendNew(c.Remarks, text)
 	case session.NextStep:
-		c.Hints = lists.AppendNew(c.Hints, text)
+		c.Hints = advice.AppendNew(c.Hints, text)
 	}
 }
 
 // concludeRepair sets the first sentences of the conclusion.
-func (n *notifier) concludeRepair(sentences []string) {
+func (n *notifier) concludeRepair(sentences []advice.Advice) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
@@ -248,7 +249,7 @@ func (n *notifier) currentConclusion() *render.Conclusion {
 	return new(n.conclusion)
 }
 
-func (n *notifier) printMessage(kind messageKind, text string) {
+func (n *notifier) printMessage(kind messageKind, text advice.Advice) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
@@ -275,7 +276,7 @@ var stdoutJSONOptions = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv2.For
 // diagnosisError converts the result of a diagnosis to an error. The hint is the advice of the top cause,
 // if that cause determines the result.
 func (o *outputOptions) diagnosisError(r finding.Result, text string, causes []finding.Finding) error {
-	hint := ""
+	var hint advice.Advice
 	if len(causes) > 0 && causes[0].Result == r {
 		hint = causes[0].Hint()
 	}

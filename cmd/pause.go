@@ -92,8 +92,8 @@ func (o *pauseOptions) endTime(clusterArgs advice.ClusterArgs, now time.Time) (t
 
 	if length := until.Sub(now); length < 10*time.Second || length > maxPause {
 		return until, failure.InvalidInput.Wrap(fmt.Errorf("cannot pause until %s", limits.FormatTime(until, now)),
-			"a pause must last between 10 seconds and 7 days; to cancel the scale-in, use "+
-				advice.CancelOffline.On(clusterArgs).WithNodes(o.nodes...).String())
+			"a pause must last between 10 seconds and 7 days; to cancel the scale-in, use %v",
+			advice.CancelOffline.On(clusterArgs).WithNodes(o.nodes...))
 	}
 
 	return until, nil

@@ -114,9 +114,9 @@ func explainUnreachablePD(ctx context.Context, env *Env, err error) error {
 	}
 
 	return errors.Join(
-		failure.WithHint(errors.New(h.Summary), h.Hint()),
-		failure.WithHint(errors.New(h.Evidence[0]), h.Recovery),
-		failure.WithHint(err, h.Hint()), // replaces the hint of err
+		failure.WithHint(errors.New(h.Summary), "%v", h.Hint()),
+		failure.WithHint(errors.New(h.Evidence[0]), "%s", h.Recovery),
+		failure.WithHint(err, "%v", h.Hint()), // replaces the hint of err
 	)
 }
 
@@ -126,17 +126,17 @@ func addPDCommand(env *Env, err error) error {
 	hints := failure.Hints(err)
 
 	status, hasStatusHint := errors.AsType[*pdclient.StatusError](err)
-	hasStatusHint = hasStatusHint && slices.Contains(hints, status.Hint())
+	hasStatusHint = hasStatusHint && slices.ContainsFunc(hints, advice.HintOf(status).Equal)
 
 	unreachable, hasUnreachableHint := errors.AsType[*pdclient.UnreachableError](err)
-	hasUnreachableHint = hasUnreachableHint && slices.Contains(hints, unreachable.Hint())
+	hasUnreachableHint = hasUnreachableHint && slices.ContainsFunc(hints, advice.HintOf(unreachable).Equal)
 
 	switch {
 	case sess == nil:
 	case hasStatusHint && errors.Is(status, pdclient.ErrNoSpace):
-		return failure.AddHint(err, "to do that: "+advice.PDDefrag.On(sess.ClusterArgs).String())
+		return failure.AddHint(err, "to do that: %v", advice.PDDefrag.On(sess.ClusterArgs))
 	case hasUnreachableHint, hasStatusHint && errors.Is(status, pdclient.ErrNoLeader):
-		return failure.AddHint(err, "to test each PD member: "+advice.PDHealth.On(sess.ClusterArgs).String())
+		return failure.AddHint(err, "to test each PD member: %v", advice.PDHealth.On(sess.ClusterArgs))
 	}
 
 	return err

@@ -68,7 +68,7 @@ func runProgram(env *Env, c *cobra.Command, args []string) error {
 	}
 
 	if err != nil {
-		return failure.WithHint(err, "build it with: make "+c.Name())
+		return failure.WithHint(err, "build it with: make %s", c.Name())
 	}
 
 	args, _ = cutDebugFlag(args)

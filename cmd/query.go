@@ -143,8 +143,8 @@ func (q *queryOptions) run(ctx context.Context, env *Env, args []string, printRe
 		if id, err = strconv.ParseUint(args[last], 10, 64); id == 0 || err != nil {
 			return failure.InvalidInput.Wrap(
 				fmt.Errorf("%q is not a valid %s ID", args[last], q.noun),
-				"put a positive number after the cluster name; to look up an address, use "+
-					advice.Display.On(q.adviceArgs(env, args[:last])).WithNodes("ADDRESS").String(),
+				"put a positive number after the cluster name; to look up an address, use %v",
+				advice.Display.On(q.adviceArgs(env, args[:last])).WithNodes("ADDRESS"),
 			)
 		}
 
@@ -212,7 +212,7 @@ func (q *queryOptions) printStores(ctx context.Context, out *lineWriter, sess *s
 	case errors.Is(err, pdclient.ErrNotFound):
 		return failure.WithHint(
 			fmt.Errorf("store %d not found in PD: %w", id, err),
-			"PD may have removed its Tombstone record; to list the store IDs: "+advice.Display.On(sess.ClusterArgs).String(),
+			"PD may have removed its Tombstone record; to list the store IDs: %v", advice.Display.On(sess.ClusterArgs),
 		)
 	case err != nil:
 		return err
@@ -232,8 +232,8 @@ func (q *queryOptions) printRegions(ctx context.Context, out *lineWriter, sess *
 	case errors.Is(err, pdclient.ErrPanicked):
 		return failure.WithHint(
 			fmt.Errorf("read Region %d: this version of PD panics on a Region that has no leader", id),
-			"search the full list instead: "+
-				advice.Region.On(sess.ClusterArgs).With(advice.JQ(fmt.Sprintf(".regions[] | select(.id == %d)", id))).String(),
+			"search the full list instead: %v",
+			advice.Region.On(sess.ClusterArgs).With(advice.JQ(fmt.Sprintf(".regions[] | select(.id == %d)", id))),
 		)
 	case err != nil:
 		return err
@@ -298,8 +298,8 @@ func (q *queryOptions) printList(ctx context.Context, out *lineWriter, elements 
 		if errors.Is(err, jq.ErrTooLarge) {
 			return failure.InvalidInput.Wrap(
 				err,
-				"start the program with ."+q.array+"[] and read no other field, "+
-					"or omit --jq and pipe the output into jq",
+				"start the program with .%s[] and read no other field, "+
+					"or omit --jq and pipe the output into jq", q.array,
 			)
 		}
 

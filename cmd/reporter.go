@@ -72,7 +72,7 @@ type reporter struct {
 	// hasSeenRepair is set once a plan or the progress has shown missing replicas.
 	hasSeenRepair atomic.Bool
 	// shownRepair has the sentences about the repair that were printed last, for the diagnosis shownReport.
-	shownRepair []string
+	shownRepair []advice.Advice
 	shownReport *diagnose.Report
 }
 
@@ -180,13 +180,13 @@ func (r *reporter) finish(err error, changed bool) error {
 
 		err = nil
 	case exitCodeOf(err) == ExitInterrupted && changed:
-		err = failure.Partial.New("interrupted", "to resume: "+r.env.sameCommand())
+		err = failure.Partial.New("interrupted", "to resume: %v", r.env.sameCommand())
 	case isResumable && !resumable.HasSummary:
-		err = failure.WithHint(err, r.env.resumeHint(resumable.Resume))
+		err = failure.WithHint(err, "%v", r.env.resumeHint(resumable.Resume))
 	case isResumable:
-		err = failure.AddHint(err, "to resume: "+r.env.sameCommand())
+		err = failure.AddHint(err, "to resume: %v", r.env.sameCommand())
 	case exitCodeOf(err) == ExitPartial && r.env.chosenStores != "":
-		err = failure.WithHint(err, "to resume: "+r.env.sameCommand())
+		err = failure.WithHint(err, "to resume: %v", r.env.sameCommand())
 	}
 
 	if err == nil {
@@ -373,15 +373,15 @@ func (r *reporter) showRepair(w *progress.Watch) {
 		r.hasSeenRepair.Store(true)
 	}
 
-	isNew := w.Report != r.shownReport && !slices.Equal(sentences, r.shownRepair)
+	isNew := w.Report != r.shownReport && !slices.EqualFunc(sentences, r.shownRepair, advice.Advice.Equal)
 	if r.shownReport = w.Report; !isNew || w.Done() {
 		return
 	}
 
 	r.show(render.Event{Type: "repair", Replicas: w.Replicas, Rebuilds: w.Report.Rebuilds}, func(o *ui.Output) {
 		for _, text := range sentences {
-			if !o.CanRedraw() && !slices.Contains(r.shownRepair, text) {
-				r.progress.Line(render.Attention, text)
+			if !o.CanRedraw() && !slices.ContainsFunc(r.shownRepair, text.Equal) {
+				r.progress.Linef(render.Attention, "%v", text)
 			}
 		}
 	})
@@ -392,7 +392,7 @@ func (r *reporter) showRepair(w *progress.Watch) {
 // ConcludeRepair implements [watch.Reporter].
 func (r *reporter) ConcludeRepair(replicas *loss.Replicas, rebuilds []advice.RebuildStatus) {
 	r.replicas, r.rebuilds = replicas, rebuilds
-	r.env.notifier.concludeRepair(append(replicas.Describe(), render.DescribeRebuilds(rebuilds)...))
+	r.env.notifier.concludeRepair(render.DescribeReplicas(replicas, rebuilds))
 }
 
 // recountTimeout bounds the last count of the replicas, for which the operator is waiting.
@@ -422,7 +422,7 @@ func (r *reporter) recountReplicas(ctx context.Context, sess *session.Session) {
 
 	case mayHang == nil && !count.IsEstimate: // this snapshot does not tell a hung disk from a slow one
 		r.replicas = count
-		r.env.notifier.concludeRepair([]string{"no Region lacks a replica because of a failed store"})
+		r.env.notifier.concludeRepair([]advice.Advice{advice.Text("no Region lacks a replica because of a failed store")})
 	}
 }
 

@@ -116,7 +116,7 @@ func (r *reporter) omitHintedAdvice(plan *change.Plan) {
 	hints := failure.Hints(plan.Err())
 
 	for i, f := range plan.Findings {
-		if f.Blocks() && slices.Contains(hints, f.Hint()) {
+		if f.Blocks() && slices.ContainsFunc(hints, f.Hint().Equal) {
 			plan.Findings[i].Remediation = advice.Advice{}
 		}
 	}
@@ -140,7 +140,7 @@ func (r *reporter) promptConfirmation(ctx context.Context, c *reconcile.Confirma
 
 func printOrphansPlan(out *ui.Output, plan orphans.Plan) {
 	title := fmt.Sprintf("Remove %s from cluster %d", humanize.CountWithNoun(len(plan.Removed), "orphan peer"), plan.ClusterID)
-	render.Orphans(out, title, plan.Removed)
+	render.Orphans(out, title, plan.Removed, nil)
 
 	if len(plan.Removed) > 0 {
 		out.Blank()
@@ -149,7 +149,7 @@ func printOrphansPlan(out *ui.Output, plan orphans.Plan) {
 		out.Blank()
 	}
 
-	render.Orphans(out, humanize.CountWithNoun(len(plan.Kept), "peer")+" not removed", plan.Kept)
+	render.Orphans(out, humanize.CountWithNoun(len(plan.Kept), "peer")+" not removed", plan.Kept, plan.Advise)
 }
 
 // printManualSteps prints the steps of a restore so that an operator can paste them on the hosts.

@@ -145,7 +145,7 @@ func checkRisks(c *cobra.Command) error {
 
 	for _, name := range given {
 		if !slices.Contains(known, name) {
-			return failure.InvalidInput.New(fmt.Sprintf("unknown risk %q", name), oneOfHint(known))
+			return failure.InvalidInput.New(fmt.Sprintf("unknown risk %q", name), "%s", oneOfHint(known))
 		}
 	}
 

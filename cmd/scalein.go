@@ -72,7 +72,7 @@ is safe; to resume, run the same command again. See also ebb help unattended
 
 			if i := slices.IndexFunc(teardownFlagNames, c.Flags().Changed); i >= 0 && !opts.prune {
 				name := "--" + teardownFlagNames[i]
-				return failure.InvalidInput.New(name+" has no effect without --prune", "add --prune, or remove "+name)
+				return failure.InvalidInput.New(name+" has no effect without --prune", "add --prune, or remove %s", name)
 			}
 
 			if opts.teardown, err = opts.teardownFlags.parse(opts.nodes); err != nil {

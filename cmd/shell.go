@@ -14,6 +14,7 @@ import (
 	"github.com/kballard/go-shellquote"
 	"github.com/spf13/cobra"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 )
@@ -57,7 +58,7 @@ quote. Pasted text runs only when you press Enter. Its line breaks are shown as
 		case !env.Streams.CanPrompt():
 			return failure.InvalidInput.New(
 				"cannot show a prompt: stdin and stderr must be terminals",
-				"in a script, run each command as: ebb COMMAND",
+				"in a script, run each command as: %v", advice.Run("ebb COMMAND"),
 			)
 		}
 
@@ -169,7 +170,7 @@ var unsupportedSyntax = []struct{ pattern, why, hint string }{
 // such as --keep-data.
 func splitLine(line string) ([]string, error) {
 	notRun := func(why, hint string) ([]string, error) {
-		return nil, failure.InvalidInput.New("not run: "+why, hint)
+		return nil, failure.InvalidInput.New("not run: "+why, "%s", hint)
 	}
 
 	words, err := shellquote.Split(quoting.ReplaceAllString(line, "$1$2"))

@@ -112,7 +112,7 @@ func explainMissingKey(err error, f *file.File) error {
 		return err
 	}
 
-	return failure.WithHint(fmt.Errorf("tiup's key is missing: %w", err), "restore tiup's key "+f.SSHKey+", or specify another key with -i FILE")
+	return failure.WithHint(fmt.Errorf("tiup's key is missing: %w", err), "restore tiup's key %s, or specify another key with -i FILE", f.SSHKey)
 }
 
 func (d sshDialer) Close() {

@@ -114,7 +114,7 @@ func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
 
 	for _, name := range []string{"timeout", "interval", "notify"} {
 		if c.Flags().Changed(name) {
-			return failure.InvalidInput.New("--"+name+" has no effect, because this command does not wait", "remove --"+name)
+			return failure.InvalidInput.New("--"+name+" has no effect, because this command does not wait", "remove --%s", name)
 		}
 	}
 
@@ -223,8 +223,8 @@ func (f *paceFlags) parse(c *cobra.Command, clusterArgs advice.ClusterArgs) (spe
 		rate, err := strconv.ParseUint(f.rate, 10, 20)
 		if err != nil || rate < limits.MinRate {
 			return speed, s, failure.InvalidInput.Wrap(fmt.Errorf("invalid rate limit %.40q", f.rate),
-				"specify a whole number of Regions per minute, at least 1; to stop the migration, use "+
-					advice.Pause.On(clusterArgs).String())
+				"specify a whole number of Regions per minute, at least 1; to stop the migration, use %v",
+				advice.Pause.On(clusterArgs))
 		}
 
 		s.Rate = float64(rate)

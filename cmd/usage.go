@@ -70,7 +70,7 @@ func argsError(c *cobra.Command, args []string, format string, values ...any) er
 		hint = oneOfHint(lists.Map(c.Commands(), (*cobra.Command).Name))
 	}
 
-	return failure.InvalidInput.Wrap(fmt.Errorf(format, values...), hint)
+	return failure.InvalidInput.Wrap(fmt.Errorf(format, values...), "%s", hint)
 }
 
 // topicSynonyms has other names of the help topics.
@@ -117,24 +117,24 @@ func flagError(c *cobra.Command, err error) error {
 		return noArgs(c, words) // the real mistake is the unknown command
 	}
 
-	hint := "see " + c.CommandPath() + " --help"
+	hint := advice.New("see %s --help", c.CommandPath())
 
 	switch invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err); {
 	case err.Error() == "unknown flag: --force":
 		scaleIn := advice.ScaleIn.On(advice.AnyCluster).WithNodes("NODE").With(advice.ThenPrune, advice.CleanupNever)
-		hint = advice.New("a plain scale-in also works for a dead host or disk: %v", scaleIn).Line()
+		hint = advice.New("a plain scale-in also works for a dead host or disk: %v", scaleIn)
 
-		return failure.AddHint(failure.InvalidInput.Wrap(err, hint),
+		return failure.AddHint(failure.InvalidInput.Wrap(err, "%v", hint),
 			"no flag skips the checks; if a refusal can be overridden, it names the risk for --accept-risk")
 	case isInvalid && strings.Contains(invalid.GetValue(), "@"): // do not echo a URL that may contain a password
 		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
 	case isInvalid && invalid.GetFlag().Name == "store":
-		hint = advice.New("specify the store by its ID, as listed by %v", advice.Display.On(advice.AnyCluster)).Line()
+		hint = advice.New("specify the store by its ID, as listed by %v", advice.Display.On(advice.AnyCluster))
 	case isInvalid && invalid.GetFlag().Value.Type() == "duration":
-		hint = "a duration needs a unit, such as 90s, 10m or 1h30m"
+		hint = advice.Text("a duration needs a unit, such as 90s, 10m or 1h30m")
 	}
 
-	return failure.InvalidInput.Wrap(err, hint)
+	return failure.InvalidInput.Wrap(err, "%v", hint)
 }
 
 // minInterval is the smallest value of --interval, as in watch(1).
@@ -164,7 +164,7 @@ func checkValues(c *cobra.Command, args []string) error {
 // the default. An ID is never 0.
 func checkValue(f *pflag.Flag, value string) error {
 	refuse := func(why, hint string) error {
-		return failure.InvalidInput.Wrap(fmt.Errorf("--%s %s: %s", f.Name, value, why), hint)
+		return failure.InvalidInput.Wrap(fmt.Errorf("--%s %s: %s", f.Name, value, why), "%s", hint)
 	}
 
 	kind := f.Value.Type()

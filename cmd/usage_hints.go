@@ -110,20 +110,20 @@ func (l *typedLine) explainTiupCommand(err error) error {
 		args = []string{name, cmp.Or(strings.Join(args[1:], ""), "CLUSTER"), "scale-out.yaml"}
 	}
 
-	hint := "to manage the cluster, use tiup: tiup cluster " + quoteArgs(withoutConnectionFlags(args))
+	hint := advice.New("to manage the cluster, use tiup: %v", advice.Run("tiup cluster "+quoteArgs(withoutConnectionFlags(args))))
 	isSynonym := findTopic(root, name) != "" || slices.ContainsFunc(root.Commands(), func(c *cobra.Command) bool { return slices.Contains(c.SuggestFor, name) })
 
 	switch c, _, _ := root.Find([]string{name}); {
 	case hasPrefix && c != root && c.Runnable():
-		return failure.InvalidInput.New(`"cluster" is a tiup command, not an ebb command`, "did you mean ebb "+quoteArgs(args)+"?")
+		return failure.InvalidInput.New(`"cluster" is a tiup command, not an ebb command`, "did you mean ebb %s?", quoteArgs(args))
 	case hasPrefix:
 	case !slices.Contains(tiupCommands, name), l.env.Command.Name() == "pd":
 		return nil
 	case isSynonym:
-		return failure.AddHint(err, "for tiup's command of that name, see: tiup cluster help "+name)
+		return failure.AddHint(err, "for tiup's command of that name, see: %v", advice.Run("tiup cluster help "+name))
 	}
 
-	return failure.InvalidInput.Wrap(fmt.Errorf("%q is a tiup command, not an ebb command", name), hint)
+	return failure.InvalidInput.Wrap(fmt.Errorf("%q is a tiup command, not an ebb command", name), "%v", hint)
 }
 
 func withoutConnectionFlags(args []string) []string {
@@ -133,13 +133,13 @@ func withoutConnectionFlags(args []string) []string {
 // explainTask returns nil unless the line names a task that is no command of its own.
 func (l *typedLine) explainTask(err error) error {
 	on, nodes := l.cluster.Args(), cmp.Or(strings.Join(l.nodes, ","), "STORE")
-	scaleOut := "tiup cluster scale-out CLUSTER scale-out.yaml"
+	scaleOut := advice.Run("tiup cluster scale-out CLUSTER scale-out.yaml")
 
 	var hint advice.Advice
 
 	switch l.words[0] {
 	case "add", "expand", "scale-up", "scaleout":
-		hint = advice.Text("to add a node, use tiup: " + scaleOut)
+		hint = advice.New("to add a node, use tiup: %v", scaleOut)
 	case "migrate", "move", "replace", "swap":
 		hint = advice.New("add the new store with %v, then: %v", scaleOut, advice.ScaleIn.On(on).WithNodes(nodes).With(advice.ToNewStore))
 	case "rebuild", "recover", "repair":
@@ -154,7 +154,7 @@ func (l *typedLine) explainTask(err error) error {
 		return nil
 	}
 
-	return failure.InvalidInput.New(err.Error(), hint.Line())
+	return failure.InvalidInput.New(err.Error(), "%v", hint)
 }
 
 // A pdctlCommand has a pattern for the prefix of a pd-ctl command, and a hint with the equivalent ebb command.
@@ -163,36 +163,36 @@ type pdctlCommand struct {
 	hint    advice.Advice
 }
 
-// listPDCtlCommands returns the commands of pd-ctl. The first match wins. ID in a hint is replaced with the number or
-// address after the prefix, and PDCTL with the command line for pd-ctl.
-func (l *typedLine) listPDCtlCommands() []pdctlCommand {
-	on := l.cluster.Args()
+// listPDCtlCommands returns the commands of pd-ctl. The first match wins. The hints are for the number or address id
+// after the prefix, and for the command line pdctl.
+func (l *typedLine) listPDCtlCommands(id string, pdctl advice.Advice) []pdctlCommand {
+	on, usePDCtl := l.cluster.Args(), advice.New("use: %v", pdctl)
 	selectRegions := func(condition string) advice.Advice {
 		return advice.New("select with --jq: %v", advice.Region.On(on).With(advice.JQ(".regions[] | select("+condition+")")))
 	}
 
-	ofStore := advice.Region.On(on).With(advice.SomeStore)
+	ofStore := advice.Region.On(on).With(advice.StoreNamed(id))
 	if l.filter != "" {
 		ofStore = ofStore.With(advice.JQ(l.filter))
 	}
 
 	return []pdctlCommand{
-		{"config|scheduler", advice.New("%v lists the settings and schedulers that block a scale-in; otherwise use: PDCTL", advice.Diagnose.On(on))},
-		{"member (delete|leader_priority|leader (resign|transfer))|operator (history|remove)|store (label|weight|limit-scene)", advice.Text("use: PDCTL")},
+		{"config|scheduler", advice.New("%v lists the settings and schedulers that block a scale-in; otherwise %v", advice.Diagnose.On(on), usePDCtl)},
+		{"member (delete|leader_priority|leader (resign|transfer))|operator (history|remove)|store (label|weight|limit-scene)", usePDCtl},
 		{"members?|health|ping", suggest(advice.PDHealth.On(on))},
 		{"cluster|labels?", suggest(advice.Display.On(on).With(advice.Wide))},
-		{"hot|keyspace(-group)?|min-resolved-ts|plugin|resource-manager|service-gc-safepoint|tso", advice.Text("use: PDCTL")},
-		{"operator add", advice.New("for peers on a store that is gone, see %v; otherwise use: PDCTL", advice.Orphans.With(advice.Help))},
-		{"operator check", suggest(advice.Operator.On(on).WithArgs("ID"))},
+		{"hot|keyspace(-group)?|min-resolved-ts|plugin|resource-manager|service-gc-safepoint|tso", usePDCtl},
+		{"operator add", advice.New("for peers on a store that is gone, see %v; otherwise %v", advice.Orphans.With(advice.Help), usePDCtl)},
+		{"operator check", suggest(advice.Operator.On(on).WithArgs(id))},
 		{"operator show", suggest(advice.Operator.On(on))},
 		{"region store", suggest(ofStore)},
 		{"region scan", suggest(advice.Region.On(on))},
 		{"region check down-peer", selectRegions(".down_peers")},
 		{"region check pending-peer", selectRegions(".pending_peers")},
-		{`region (check|keys?|keyspace|range-holes|sibling|startkey|top\w+)`, advice.Text("use: PDCTL")},
+		{`region (check|keys?|keyspace|range-holes|sibling|startkey|top\w+)`, usePDCtl},
 		{"store (check|list|show|status)", suggest(advice.Display.On(on))},
-		{"store cancel-delete( addr)?", suggest(advice.CancelOffline.On(on).WithNodes("ID"))},
-		{"store (delete|remove)( addr)?", suggest(advice.ScaleIn.On(on).WithNodes("ID"))},
+		{"store cancel-delete( addr)?", suggest(advice.CancelOffline.On(on).WithNodes(id))},
+		{"store (delete|remove)( addr)?", suggest(advice.ScaleIn.On(on).WithNodes(id))},
 		{`store limit (all|\d+)`, advice.New("to speed up a scale-in, use %v; to slow it down, use %v",
 			advice.Tune.On(on).With(advice.Speed("auto")), advice.Tune.On(on).With(advice.Rate(10)))},
 		{"store limit", suggest(advice.Tune.On(on))},
@@ -206,12 +206,12 @@ func (l *typedLine) listPDCtlCommands() []pdctlCommand {
 
 // explainPDCtlCommand returns nil unless the line is a command of pd-ctl.
 func (l *typedLine) explainPDCtlCommand(err error) error {
-	for _, c := range l.listPDCtlCommands() {
+	for i, c := range l.listPDCtlCommands("", advice.Advice{}) {
 		pattern := regexp.MustCompile(`^(` + c.pattern + `) ([\w.-]+:\d+|[\d.,]*)`)
 
 		if found := pattern.FindStringSubmatch(strings.Join(l.words, " ") + " "); found != nil {
-			hint := strings.NewReplacer(" ID", " "+cmp.Or(found[len(found)-1], "ID"), "PDCTL", l.formatForPDCtl()).Replace(c.hint.Line())
-			return failure.InvalidInput.Wrap(fmt.Errorf("%q is a pd-ctl command, not an ebb command", found[1]), hint)
+			hint := l.listPDCtlCommands(cmp.Or(found[len(found)-1], "ID"), advice.Run(l.formatForPDCtl()))[i].hint
+			return failure.InvalidInput.Wrap(fmt.Errorf("%q is a pd-ctl command, not an ebb command", found[1]), "%v", hint)
 		}
 	}
 
@@ -275,24 +275,24 @@ func (l *typedLine) explainFlag(err error) error {
 		typed = typed[1:]
 	}
 
-	var hint string
+	var hint advice.Advice
 
 	switch synonym := findFlagSynonym(c, typed); {
 	case synonym != "":
-		hint = "did you mean ebb " + quoteArgs(renameFlag(l.args, typed, synonym)) + "?"
+		hint = advice.Text("did you mean ebb " + quoteArgs(renameFlag(l.args, typed, synonym)) + "?")
 	case !c.HasParent() && on.Words != "":
-		hint = suggest(advice.Shell.On(on)).Line()
+		hint = suggest(advice.Shell.On(on))
 	case c.Name() == "store" && slices.Contains([]string{"-N", "--node", "--state"}, typed):
-		hint = suggest(advice.Display.On(on).WithNodes(l.nodes...)).Line()
+		hint = suggest(advice.Display.On(on).WithNodes(l.nodes...))
 	case slices.Contains([]string{"-R", "--role"}, typed) && c.Flags().Lookup("node") != nil:
-		hint = advice.New("select nodes with -N, as listed by %v", advice.Display.On(on)).Line()
+		hint = advice.New("select nodes with -N, as listed by %v", advice.Display.On(on))
 	case slices.Contains([]string{"-y", "--yes"}, typed) && !c.HasSubCommands():
-		hint = "omit the flag: this command asks for no confirmation"
+		hint = advice.Text("omit the flag: this command asks for no confirmation")
 	default:
 		return err
 	}
 
-	return failure.InvalidInput.New(err.Error(), hint)
+	return failure.InvalidInput.New(err.Error(), "%v", hint)
 }
 
 // findFlagSynonym returns the flag of c that means the same as the typed one, or "".

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/text/humanize"
 	"ebb/pdclient"
 
@@ -38,7 +39,7 @@ func (k *kube) check(ctx context.Context, args []string) error {
 
 	pod, err := get[corev1.Pod](ctx, k, pods, name)
 	if apierrors.IsNotFound(err) {
-		return usage(hint, "%w", err)
+		return usage(advice.Text(hint), "%w", err)
 	}
 
 	if err != nil {
@@ -59,7 +60,7 @@ func (k *kube) check(ctx context.Context, args []string) error {
 
 	s := v.findSlot(name)
 	if s == nil || s.pod == nil {
-		return usage(hint, "pod/%s is not a TiKV or TiFlash store of %s", name, c.Name)
+		return usage(advice.Text(hint), "pod/%s is not a TiKV or TiFlash store of %s", name, c.Name)
 	}
 
 	k.diagnose(ctx, v, pdclient.Sleep)

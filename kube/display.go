@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
@@ -111,7 +112,7 @@ func (k *kube) display(ctx context.Context, args []string) error {
 	}
 
 	if v.pdErr == nil && slices.ContainsFunc(rows, func(row storeRow) bool { return row.Result != "" }) {
-		k.Hint("for the causes and the next steps: %s", k.selfCommand("stuck"))
+		k.Hint("for the causes and the next steps: %v", advice.Run(k.selfCommand("stuck")))
 	}
 
 	return cmp.Or(err, v.pdErr)

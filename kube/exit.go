@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/pdclient"
 )
@@ -49,16 +50,18 @@ Exit status:
 type failure struct {
 	error
 	code int
-	hint string
+	hint advice.Advice
 }
 
 func (f *failure) Unwrap() error { return f.error }
 
-func fail(code int, hint, format string, args ...any) *failure {
+func fail(code int, hint advice.Advice, format string, args ...any) *failure {
 	return &failure{fmt.Errorf(format, args...), code, hint}
 }
 
-func usage(hint, format string, args ...any) error { return fail(exitUsage, hint, format, args...) }
+func usage(hint advice.Advice, format string, args ...any) error {
+	return fail(exitUsage, hint, format, args...)
+}
 
 // silentExit is an error that only sets the exit code, because the command has already printed its result.
 type silentExit int
@@ -71,20 +74,20 @@ func (k *kube) report(err error) int {
 		return int(code)
 	}
 
-	f := &failure{err, exitFailed, ""}
+	f := &failure{err, exitFailed, advice.Advice{}}
 
 	switch {
 	case errors.As(err, &f):
 	case errors.Is(err, context.Canceled), errors.Is(err, ui.ErrInterrupted):
-		f = fail(exitInterrupted, "", "interrupted; nothing was changed")
+		f = fail(exitInterrupted, advice.Advice{}, "interrupted; nothing was changed")
 	case errors.Is(err, pdclient.ErrUnreachable):
 		f.code = exitUnreachable
 	}
 
 	if k.format == "json" {
 		fields := map[string]any{"message": f.Error(), "code": exitNames[f.code], "exit_code": f.code}
-		if f.hint != "" {
-			fields["hints"] = []string{f.hint}
+		if !f.hint.IsZero() {
+			fields["hints"] = []advice.Advice{f.hint}
 		}
 
 		_ = printJSON(k.Err, "error", fields) // there is nowhere left to report a failure
@@ -92,8 +95,8 @@ func (k *kube) report(err error) int {
 	}
 
 	k.Err.Hang(k.Err.Paint(ui.Red, "ebb: "), f.Error())
-	if f.hint != "" {
-		k.Hint("%s", ui.Clean(f.hint))
+	if !f.hint.IsZero() {
+		k.Err.Hangf(k.Err.Paint(ui.Cyan, "hint:")+" ", "%v", f.hint)
 	}
 
 	return f.code

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd/api"
 	"k8s.io/klog/v2"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/text/humanize"
 )
 
@@ -34,7 +35,7 @@ func (k *kube) connect() (err error) {
 	})
 
 	if k.config, err = loader.ClientConfig(); err != nil {
-		return usage("specify the file with --kubeconfig and the context with --context, as for kubectl",
+		return usage(advice.Text("specify the file with --kubeconfig and the context with --context, as for kubectl"),
 			"read kubeconfig: %w", err)
 	}
 

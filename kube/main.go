@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/buildinfo"
 	"ebb/internal/cli/tiupflag"
 	"ebb/internal/cli/ui"
@@ -93,7 +94,7 @@ func (k *kube) main(ctx context.Context, args []string) int {
 	}
 
 	if !parsed {
-		err = usage("see "+c.CommandPath()+" --help", "%w", err)
+		err = usage(advice.Text("see "+c.CommandPath()+" --help"), "%w", err)
 	}
 
 	return k.report(err)
@@ -149,7 +150,7 @@ func (k *kube) examples(lines ...string) string {
 func (k *kube) withConnection(run func(context.Context, []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		if k.format != "text" && k.format != "json" {
-			return usage("use one of: text, json", "unknown output format %q", k.format)
+			return usage(advice.Text("use one of: text, json"), "unknown output format %q", k.format)
 		}
 
 		k.SetWide(k.wide)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/advice"
+
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -68,7 +70,7 @@ func eachOperator(read func(*operator) error) error {
 	}
 
 	if errs[0] != nil && errs[1] != nil {
-		return usage("select another Kubernetes cluster with --context",
+		return usage(advice.Text("select another Kubernetes cluster with --context"),
 			"no TiDB Operator found: the API groups pingcap.com and core.pingcap.com do not exist")
 	}
 
@@ -135,7 +137,7 @@ func (k *kube) clusterOf(ctx context.Context, pod *corev1.Pod) (*tidbCluster, er
 
 	name := pod.Labels[o.clusterLabel]
 	if name == "" {
-		return nil, usage("see "+k.selfCommand("display"), "pod/%s has no TiDB Operator label", pod.Name)
+		return nil, usage(advice.Text("see "+k.selfCommand("display")), "pod/%s has no TiDB Operator label", pod.Name)
 	}
 
 	all, err := k.clusters(ctx)
@@ -166,11 +168,11 @@ func (k *kube) cluster(ctx context.Context, name string) (*tidbCluster, error) {
 
 	switch {
 	case len(names) == 0:
-		return nil, usage("specify another namespace with -n", "namespace %s has no TiDB cluster", k.namespace)
+		return nil, usage(advice.Text("specify another namespace with -n"), "namespace %s has no TiDB cluster", k.namespace)
 	case len(all) == 0:
-		return nil, usage(hint, "namespace %s has no TiDB cluster %s", k.namespace, name)
+		return nil, usage(advice.Text(hint), "namespace %s has no TiDB cluster %s", k.namespace, name)
 	case len(all) > 1:
-		return nil, usage(hint, "namespace %s has %d TiDB clusters", k.namespace, len(all))
+		return nil, usage(advice.Text(hint), "namespace %s has %d TiDB clusters", k.namespace, len(all))
 	}
 
 	return all[0], nil

@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/portforward"
 	"k8s.io/client-go/transport/spdy"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/text/shellword"
 	"ebb/pdclient"
 )
@@ -44,7 +45,7 @@ func (k *kube) connectPD(ctx context.Context, c *tidbCluster, t *tunnel) (err er
 
 	if c.Spec.TLSCluster.Enabled {
 		if strings.HasPrefix(k.pd, scheme) {
-			return usage("use an https:// URL", "the cluster uses TLS, and --pd is an http URL")
+			return usage(advice.Text("use an https:// URL"), "the cluster uses TLS, and --pd is an http URL")
 		}
 
 		scheme = "https://"
@@ -78,7 +79,7 @@ func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (strin
 
 	owner, err := k.findPDOwner(ctx, c)
 	if err != nil {
-		return "", &failure{err, exitUnreachable, hint}
+		return "", &failure{err, exitUnreachable, advice.Text(hint)}
 	}
 
 	members, err := k.podsOf(ctx, owner, "pd")
@@ -101,7 +102,7 @@ func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (strin
 		lastErr = fmt.Errorf("forward a port to pod/%s: %w", pod.Name, err)
 	}
 
-	return "", fail(exitUnreachable, hint, "connect to PD of %s/%s: %w", owner.Namespace, owner.Name, lastErr)
+	return "", fail(exitUnreachable, advice.Text(hint), "connect to PD of %s/%s: %w", owner.Namespace, owner.Name, lastErr)
 }
 
 // forwardTimeout limits the attempt for one pod. A node that hangs can still be reported as Ready.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/advice"
+
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -77,7 +79,7 @@ func (k *kube) findBackup(ctx context.Context, object string) (found *backup, er
 	of, _, _ = strings.Cut(of, ".")
 
 	if name == "" || strings.TrimSuffix(of, "s") != "backup" {
-		return nil, usage("use the form backup/NAME", "release %s: only a Backup can be released", object)
+		return nil, usage(advice.Text("use the form backup/NAME"), "release %s: only a Backup can be released", object)
 	}
 
 	all, err := k.readBackups(ctx, backupLabel)
@@ -92,7 +94,7 @@ func (k *kube) findBackup(ctx context.Context, object string) (found *backup, er
 	}
 
 	if found == nil {
-		return nil, usage("see "+k.selfCommand("stuck"), "namespace %s has no backup/%s", k.namespace, name)
+		return nil, usage(advice.Text("see "+k.selfCommand("stuck")), "namespace %s has no backup/%s", k.namespace, name)
 	}
 
 	k.inspectStorages(ctx, []*backup{found}, all)
@@ -107,10 +109,10 @@ func (k *kube) confirm(ctx context.Context, b *backup, proven bool) error {
 
 	switch {
 	case !k.CanPrompt() && proven:
-		return usage("run the command again with --yes", "cannot ask for confirmation without a terminal; nothing was changed")
+		return usage(advice.Text("run the command again with --yes"), "cannot ask for confirmation without a terminal; nothing was changed")
 
 	case !k.CanPrompt():
-		return fail(exitInconclusive, "", "this must be confirmed interactively in a terminal; nothing was changed")
+		return fail(exitInconclusive, advice.Advice{}, "this must be confirmed interactively in a terminal; nothing was changed")
 
 	case !proven:
 		action += " although it may have data, which will remain in the storage"
@@ -118,7 +120,7 @@ func (k *kube) confirm(ctx context.Context, b *backup, proven bool) error {
 
 	confirmed, err := k.prompter.TypedConfirm(ctx, action, b.Name)
 	if err == nil && !confirmed {
-		return fail(exitDeclined, "", "declined; nothing was changed")
+		return fail(exitDeclined, advice.Advice{}, "declined; nothing was changed")
 	}
 
 	return err
@@ -142,7 +144,7 @@ func (k *kube) removeFinalizer(ctx context.Context, b *backup) error {
 
 	switch {
 	case apierrors.IsInvalid(err) || apierrors.IsConflict(err) || apierrors.IsNotFound(err):
-		return fail(exitRefused, "run the command again",
+		return fail(exitRefused, advice.Text("run the command again"),
 			"release %s: it has changed since it was read; nothing was changed: %w", b, err)
 	case err != nil:
 		return fmt.Errorf("release %s: %w", b, err)

@@ -23,7 +23,7 @@ var unsupportedFlags = []string{"--prune", "--rate", "--window", "--to", "--one-
 func (k *kube) replace(ctx context.Context, v *view, words []string, runEbb func(...string) error) error {
 	for _, flag := range unsupportedFlags {
 		if hasFlag(words, flag) {
-			return usage("remove "+flag+"; to wait until the store is Tombstone, use --wait", "%s is not supported on Kubernetes", flag)
+			return usage(advice.Text("remove "+flag+"; to wait until the store is Tombstone, use --wait"), "%s is not supported on Kubernetes", flag)
 		}
 	}
 
@@ -67,7 +67,7 @@ func printsJSON(words []string) bool {
 
 // checkReplaceable returns an error unless ebb may take the store of s offline, together with those of selected.
 func (k *kube) checkReplaceable(s *slot, selected []*slot) error {
-	seeStuck := "for the next step: " + k.selfCommand("stuck")
+	seeStuck := advice.New("for the next step: %v", advice.Run(k.selfCommand("stuck")))
 	_, status := s.view.cluster.component(s.component)
 
 	switch {
@@ -80,16 +80,16 @@ func (k *kube) checkReplaceable(s *slot, selected []*slot) error {
 	case s.isLeaving(): // the command only continues
 
 	case s.intent != intentKeep && s.alive:
-		return fail(exitRefused, "find its process, and stop it first", "replace store %d: it is alive, but has no pod here", s.pd.ID)
+		return fail(exitRefused, advice.Text("find its process, and stop it first"), "replace store %d: it is alive, but has no pod here", s.pd.ID)
 
 	case status.Phase == upgradePhase && s.alive:
-		return fail(exitRefused, "wait until the upgrade has finished", "replace store %d: the upgrade of %s would stop at it", s.pd.ID, s.component)
+		return fail(exitRefused, advice.Text("wait until the upgrade has finished"), "replace store %d: the upgrade of %s would stop at it", s.pd.ID, s.component)
 
 	case s.countMissingTargets(selected...) > 0:
 		e := &explainer{finding: new(finding), kube: k, slot: s, view: s.view, cluster: s.view.cluster}
 		e.adviseTargets(selected...)
 
-		return fail(exitRefused, strings.TrimSuffix("first "+e.Remediations[0].Text+": "+e.Remediations[0].Command, ": "),
+		return fail(exitRefused, advice.Text(strings.TrimSuffix("first "+e.Remediations[0].Text+": "+e.Remediations[0].Command, ": ")),
 			"replace store %d: too few other stores are Up to take its Regions", s.pd.ID)
 	}
 
@@ -102,7 +102,7 @@ func (k *kube) refuseForOperator2(selected []*slot, runEbb func(...string) error
 
 	ids := lists.Map(selected, func(s *slot) string { return s.pd.ID.String() })
 	if err := runEbb(string(advice.Check), "-N", strings.Join(ids, ",")); err != nil {
-		return fail(exitRefused, "fix what the checks have reported, and run the command again", "%s; the checks have not passed", refusal)
+		return fail(exitRefused, advice.Text("fix what the checks have reported, and run the command again"), "%s; the checks have not passed", refusal)
 	}
 
 	f := newFinding(selected[0]).conclude(no, "%s. The checks have passed.", refusal)
@@ -131,7 +131,7 @@ func (k *kube) printTombstones(ctx context.Context, c *tidbCluster, words []stri
 	case printsJSON(words):
 		return nil
 	case err != nil, v.pdErr != nil, len(found) == 0 && slices.ContainsFunc(kept, (*slot).isLeaving):
-		k.Hint("when the store is Tombstone, for the commands that give its pod new claims: %s", k.selfCommand("stuck"))
+		k.Hint("when the store is Tombstone, for the commands that give its pod new claims: %v", advice.Run(k.selfCommand("stuck")))
 	}
 
 	for _, f := range found {

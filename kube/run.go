@@ -63,7 +63,7 @@ func (k *kube) run(ctx context.Context, args []string) error {
 	name, words := args[0], args[1:]
 
 	if !slices.Contains(advice.KubeCommands(), words[0]) {
-		return usage("use one of: "+runnable+"; for other tasks, see "+k.self+" run --help",
+		return usage(advice.Text("use one of: "+runnable+"; for other tasks, see "+k.self+" run --help"),
 			"ebb %s is not supported on Kubernetes", words[0])
 	}
 
@@ -72,13 +72,13 @@ func (k *kube) run(ctx context.Context, args []string) error {
 	}
 
 	if words[0] == "orphans" && slices.Contains(words, "script") {
-		return usage(k.selfCommand("run "+name)+" -- orphans apply",
+		return usage(advice.Run(k.selfCommand("run "+name)+" -- orphans apply"),
 			"ebb orphans script is not supported on Kubernetes: the script would use a forwarded port that is already closed")
 	}
 
 	path, err := findEbb()
 	if err != nil {
-		return &failure{err, exitFailed, "install ebb in the same directory as ebb-kube"}
+		return &failure{err, exitFailed, advice.Text("install ebb in the same directory as ebb-kube")}
 	}
 
 	c, err := k.cluster(ctx, name)
@@ -173,7 +173,7 @@ func (k *kube) translatePodNames(v *view, words []string) ([]string, error) {
 			switch s := v.findSlot(strings.TrimPrefix(name, "pod/")); {
 			case s == nil, !isNode && !isID:
 			case s.pd == nil:
-				return nil, usage("see "+k.selfCommand("stuck"), "PD has no store for %s", s)
+				return nil, usage(advice.Text("see "+k.selfCommand("stuck")), "PD has no store for %s", s)
 			case isID:
 				names[j] = s.pd.ID.String()
 			default:
@@ -192,7 +192,7 @@ func (k *kube) selectSlots(v *view, words []string) (selected []*slot, _ error) 
 	parser := &cobra.Command{FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
 	names := parser.Flags().StringSliceP("node", "N", nil, "")
 	parser.Flags().BoolP("help", "h", false, "") // the value of an unknown flag, as in -i/home/key, can have this letter
-	hint := "specify a pod or a store ID with -N; to list them: " + k.selfCommand("display "+v.cluster.Name)
+	hint := advice.New("specify a pod or a store ID with -N; to list them: %v", advice.Run(k.selfCommand("display "+v.cluster.Name)))
 
 	switch err := parser.ParseFlags(words[1:]); {
 	case err != nil:
@@ -230,7 +230,7 @@ func (k *kube) checkCancellation(v *view, words []string) error {
 	for _, s := range selected {
 		switch {
 		case s.isTombstone():
-			return fail(exitRefused, "for the next step: "+k.selfCommand("stuck"), "store %d is Tombstone and cannot be set Up again", s.pd.ID)
+			return fail(exitRefused, advice.New("for the next step: %v", advice.Run(k.selfCommand("stuck"))), "store %d is Tombstone and cannot be set Up again", s.pd.ID)
 		case s.intent != intentKeep && s.isManaged():
 			return fail(exitRefused, k.adviseKeeping(v.cluster, s),
 				"the spec does not keep store %d of %s, so TiDB Operator would take it offline again", s.pd.ID, s)
@@ -246,19 +246,21 @@ func (s *slot) isManaged() bool {
 }
 
 // adviseKeeping returns a hint on how to make the spec keep the store.
-func (k *kube) adviseKeeping(c *tidbCluster, s *slot) string {
+func (k *kube) adviseKeeping(c *tidbCluster, s *slot) advice.Advice {
 	switch {
 	case s.instance != nil && s.instance.DeletionTimestamp != nil:
-		return "the deletion of an instance cannot be cancelled; to see the progress: " + k.selfCommand("stuck")
+		return advice.New("the deletion of an instance cannot be cancelled; to see the progress: %v", advice.Run(k.selfCommand("stuck")))
 	case c.operator != operator1:
-		return "first raise the replicas of its group"
+		return advice.Text("first raise the replicas of its group")
 	case s.intent == intentReplace:
-		return "wait until TiDB Operator has replaced its volumes; to see the progress: " + k.selfCommand("stuck")
+		return advice.New("wait until TiDB Operator has replaced its volumes; to see the progress: %v", advice.Run(k.selfCommand("stuck")))
 	case c.isInDeleteSlot(s):
-		return "first raise the replicas, and remove the pod from " + deleteSlotsAnnotation(s.component) + ": " + k.kubectlCommand("edit %s", c)
+		return advice.New("first raise the replicas, and remove the pod from %s: %v",
+			deleteSlotsAnnotation(s.component), advice.Run(k.kubectlCommand("edit %s", c)))
 	}
 
-	return "first raise the replicas: " + k.patchCommand(c, s.component, `"replicas":`+strconv.Itoa(c.replicasToKeep(s)))
+	return advice.New("first raise the replicas: %v",
+		advice.Run(k.patchCommand(c, s.component, `"replicas":`+strconv.Itoa(c.replicasToKeep(s)))))
 }
 
 // addConnectionFlags inserts the flags for the address and the certificates of PD, before "--" if there is

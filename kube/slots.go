@@ -12,6 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -228,7 +229,7 @@ func (k *kube) joinPDStores(ctx context.Context, v *view) (err error) {
 
 	for _, s := range lists.Where(v.slots, func(s *slot) bool { return s.pod != nil }) {
 		if id := s.pod.Labels[clusterIDLabel]; id != "" && id != fmt.Sprint(v.snap.ClusterID()) {
-			return usage("check --pd and --context", "PD has the cluster ID %d, but %s has %s", v.snap.ClusterID(), s, id)
+			return usage(advice.Text("check --pd and --context"), "PD has the cluster ID %d, but %s has %s", v.snap.ClusterID(), s, id)
 		}
 	}
 

@@ -23,8 +23,12 @@ func (e *MaintenanceBusyError) Error() string {
 
 // Hint returns how to wait for the task or release its lock.
 func (e *MaintenanceBusyError) Hint() string {
-	return "wait for it to finish; if it was interrupted, release its lock: " +
-		shellword.Join("curl", "-X", "DELETE", e.base+taskPath(e.Task.Type, e.Task.ID))
+	return "wait for it to finish; if it was interrupted, release its lock: " + e.HintCommand()
+}
+
+// HintCommand returns the shell command with which the hint ends.
+func (e *MaintenanceBusyError) HintCommand() string {
+	return shellword.Join("curl", "-X", "DELETE", e.base+taskPath(e.Task.Type, e.Task.ID))
 }
 
 func taskPath(kind, id string) string {

@@ -296,14 +296,26 @@ func (v *hostKeyVerifier) isCertified(name string, key ssh.PublicKey) bool {
 }
 
 func (v *hostKeyVerifier) changedKeyError(name string, key ssh.PublicKey, listed knownHost) error {
-	hint := otherMachineHint
-	if listed.file != knownHostsCommand {
-		hint += "; if it was reinstalled: " + shellword.Join("ssh-keygen", "-R", name, "-f", listed.file)
+	err := v.refuse(otherMachineHint, "the key has changed: the host presented %s, but %s:%d has a different key",
+		describeKey(key), listed.file, listed.line)
+	if listed.file == knownHostsCommand {
+		return err
 	}
 
-	return v.refuse(hint, "the key has changed: the host presented %s, but %s:%d has a different key",
-		describeKey(key), listed.file, listed.line)
+	return &listedKeyError{err, shellword.Join("ssh-keygen", "-R", name, "-f", listed.file)}
 }
+
+// A listedKeyError refuses a host because of a key in a file, from which command removes it.
+type listedKeyError struct {
+	error
+	command string
+}
+
+func (e *listedKeyError) Unwrap() error { return e.error }
+func (e *listedKeyError) Hint() string {
+	return otherMachineHint + "; if it was reinstalled: " + e.command
+}
+func (e *listedKeyError) HintCommand() string { return e.command }
 
 // acceptNew accepts the key of an unknown host, unless the host has shown another key to this pool.
 // If the key cannot be saved, the host is unknown again to the next pool.

@@ -75,7 +75,7 @@ func edit(t *Topology, name string, data []byte, ids []string, offline *bool) (_
 // the old text with the change applied to them.
 func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, error) {
 	refuse := func(why, advice string) error {
-		return &FixableError{fmt.Errorf("%s:%d: %s %s", t.File, in.Line, in.ID, why), advice}
+		return &FixableError{Err: fmt.Errorf("%s:%d: %s %s", t.File, in.Line, in.ID, why), Advice: advice}
 	}
 
 	if in.at.inBrackets {

@@ -199,11 +199,11 @@ var ErrNode = errors.New("find node")
 var ErrNoSuchNode = errors.New("no such node ID, store address or store ID")
 
 func unknownNodeError(name, advice string) error {
-	return &FixableError{fmt.Errorf("%w %q: %w", ErrNode, name, ErrNoSuchNode), advice}
+	return &FixableError{Err: fmt.Errorf("%w %q: %w", ErrNode, name, ErrNoSuchNode), Advice: advice}
 }
 
 func nodeError(name, why, advice string) error {
-	return &FixableError{fmt.Errorf("%w %q: %s", ErrNode, name, why), advice}
+	return &FixableError{Err: fmt.Errorf("%w %q: %s", ErrNode, name, why), Advice: advice}
 }
 
 // uniqueInstance returns the instance with an ID. It is an error if another instance has the same ID or
@@ -270,10 +270,11 @@ func (n *Node) isSame(other Node) bool {
 // resolveName returns the nodes that one name selects.
 func (m *Match) resolveName(name string) ([]Node, error) {
 	if in := m.topology.Instance(name); in != nil && !in.Role.IsStore() {
-		advice := fmt.Sprintf("use: tiup cluster scale-in %s -N %s",
-			shellword.Quote(cmp.Or(m.topology.ClusterName, "<cluster-name>")), shellword.Quote(in.ID))
-
-		return nil, nodeError(in.ID, fmt.Sprintf("it is a %s, not a TiKV or TiFlash store", in.Role), advice)
+		return nil, &FixableError{
+			Err:     fmt.Errorf("%w %q: it is a %s, not a TiKV or TiFlash store", ErrNode, in.ID, in.Role),
+			Advice:  "use: ",
+			Command: fmt.Sprintf("tiup cluster scale-in %s -N %s", shellword.Quote(cmp.Or(m.topology.ClusterName, "<cluster-name>")), shellword.Quote(in.ID)),
+		}
 	}
 
 	var onHost, called, listening []Node

@@ -132,15 +132,19 @@ type position struct {
 
 // FixableError is an error with a hint on how to fix it.
 type FixableError struct {
-	Err    error
-	Advice string
+	Err error
+	// Advice is the hint, or its start. Command is the rest, which begins with a shell command, or "".
+	Advice, Command string
 }
 
 func (e *FixableError) Error() string { return e.Err.Error() }
 func (e *FixableError) Unwrap() error { return e.Err }
 
 // Hint returns the advice.
-func (e *FixableError) Hint() string { return e.Advice }
+func (e *FixableError) Hint() string { return e.Advice + e.Command }
+
+// HintCommand returns the end of the hint that begins with a shell command, or "".
+func (e *FixableError) HintCommand() string { return e.Command }
 
 // Addresses returns "host:port" for each port that the instance listens on.
 func (in *Instance) Addresses() []string {

@@ -11,6 +11,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
+	"ebb/internal/x/lists"
 )
 
 func TestHints(t *testing.T) {
@@ -38,12 +39,12 @@ func TestHints(t *testing.T) {
 		{"refused twice", &change.RefusedError{Findings: []finding.Finding{
 			{Result: finding.Problem, Remediation: advice.Text("fix one")}, {Result: finding.Problem, Remediation: advice.Text("fix two")},
 		}}, []string{"fix one", "fix two"}},
-		{"partial", &change.PartialError{Err: one}, []string{(&change.PartialError{}).Hint()}},
+		{"partial", &change.PartialError{Err: one}, []string{(&change.PartialError{}).Hint().String()}},
 	}
 
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := failure.Hints(tt.err); !slices.Equal(got, tt.want) {
+			if got := lists.Map(failure.Hints(tt.err), advice.Advice.String); !slices.Equal(got, tt.want) {
 				t.Errorf("hints %q, want %q", got, tt.want)
 			}
 		})
@@ -51,7 +52,7 @@ func TestHints(t *testing.T) {
 }
 
 // The flags that select the cluster are quoted in hints, so that a hint can be pasted.
-func TestReopenFlagsAreQuoted(t *testing.T) {
+func TestClusterArgsAreQuoted(t *testing.T) {
 	s := session.Options{Cluster: "prod;reboot", PDEndpoints: []string{"http://a:1/&reboot"}}
 	if got, want := s.Args().Words, "'prod;reboot' -u 'http://a:1/&reboot'"; got != want {
 		t.Errorf("got %s, want %s", got, want)

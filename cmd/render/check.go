@@ -80,24 +80,24 @@ func printNext(o *ui.Output, stores []change.PlannedStore, cancellations job.Pro
 		o.Line(ui.Yellow, "A scale-in cannot edit the topology yet: "+topologyErr.Error())
 
 		for _, hint := range failure.Hints(topologyErr) {
-			o.Hang("    "+o.Paint(ui.Cyan, "do")+"  ", hint)
+			o.Hangf("    "+o.Paint(ui.Cyan, "do")+"  ", "%v", hint)
 		}
 
 		return
 	}
 
 	if len(stores) == 0 {
-		o.Hang("", "To check the stores that you choose: "+advice.Check.On(view.ClusterArgs).WithNodes("STORE").String())
+		o.Hangf("", "To check the stores that you choose: %v", advice.Check.On(view.ClusterArgs).WithNodes("STORE"))
 		return
 	}
 
 	command := advice.ScaleIn.On(view.ClusterArgs, storeIDs(stores)...).With(advice.Override(cancellations.IDs()...))
 	if view.ClusterArgs.IsKube {
-		o.Hang("", "Next: reduce the replicas to remove the last pod; or, to replace the store of a pod that stays: "+command.String())
+		o.Hangf("", "Next: reduce the replicas to remove the last pod; or, to replace the store of a pod that stays: %v", command)
 		return
 	}
 
-	o.Hang("", "Next (asks for confirmation): "+command.String())
+	o.Hangf("", "Next (asks for confirmation): %v", command)
 }
 
 // printCancellations prints who has cancelled an earlier scale-in, and why.
@@ -138,7 +138,7 @@ func Loss(o *ui.Output, r *check.Assessment) {
 		printEvidence(o, "    ", f.Evidence)
 
 		if !f.Remediation.IsZero() && f.Result != finding.OK {
-			o.HangList("    "+o.Paint(ui.Cyan, "do")+"  ", f.Remediation.String())
+			o.HangList("    "+o.Paint(ui.Cyan, "do")+"  ", f.Remediation)
 		}
 	}
 }
@@ -183,7 +183,7 @@ func Choice(o *ui.Output, c *check.Choice, size int, view change.View) {
 	}
 
 	if len(also) > 0 {
-		o.Hang("      ", "Details: "+advice.Check.On(view.ClusterArgs, also[0].Stores[0]).String())
+		o.Hangf("      ", "Details: %v", advice.Check.On(view.ClusterArgs, also[0].Stores[0]))
 	}
 
 	if len(c.Best) > 0 {

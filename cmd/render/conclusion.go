@@ -3,26 +3,28 @@ package render
 import (
 	"strings"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
+	"ebb/internal/text/prose"
 	"ebb/internal/x/lists"
 )
 
 // A Conclusion says how things stand when a command ends. The text output ends with it.
 type Conclusion struct {
 	// Repair has the sentences about missing replicas and unfinished rebuilds.
-	Repair []string `json:"repair,omitempty"`
+	Repair []advice.Advice `json:"repair,omitempty"`
 	// Results has a sentence for each thing that the command has achieved.
 	Results []string `json:"results,omitempty"`
 	// Remarks has a sentence for each thing that remains.
-	Remarks []string `json:"remarks,omitempty"`
+	Remarks []advice.Advice `json:"remarks,omitempty"`
 	// Renamed lists the new paths of the files that --keep-data has kept.
 	Renamed []HostPaths `json:"renamed,omitempty"`
 	// Unrecognized lists what stays in the directories of a store, because ebb does not recognize it as the store's.
 	Unrecognized []HostPaths `json:"unrecognized,omitempty"`
 	// Hints say what the operator can do next.
-	Hints []string `json:"hints,omitempty"`
+	Hints []advice.Advice `json:"hints,omitempty"`
 }
 
 // HostPaths is a list of paths on one host.
@@ -60,7 +62,7 @@ func addPaths(list []HostPaths, host string, paths ...string) []HostPaths {
 // PrintResults prints the state of a repair, and what the command has achieved.
 func (c *Conclusion) PrintResults(o *ui.Output) {
 	for _, text := range c.Repair {
-		o.Line(ui.Bold, Sentence(text))
+		o.Linef(ui.Bold, "%v", sentenceOf(text))
 	}
 
 	for _, text := range c.Results {
@@ -79,7 +81,7 @@ func (c *Conclusion) PrintRemarks(o *ui.Output) {
 	}
 
 	for _, text := range c.Remarks {
-		o.Hang("", Sentence(text))
+		o.Hangf("", "%v", sentenceOf(text))
 	}
 }
 
@@ -95,11 +97,15 @@ func printPaths(o *ui.Output, title string, paths []string) {
 	}
 }
 
-// Sentence capitalizes a text, and ends it with a period unless it ends with a command.
-func Sentence(text string) string {
-	if ui.EndsWithCommand(text) {
-		return startSentence(text)
+// Sentence capitalizes a text without a command, and ends it with a period.
+func Sentence(text string) string { return sentenceOf(prose.Plain(text)).String() }
+
+// sentenceOf capitalizes a text, and ends it with a period unless it ends with a command.
+func sentenceOf(source prose.Source) prose.Text {
+	text := startSentence(source)
+	if _, command := text.CutCommand(); command != "" || strings.HasSuffix(text.String(), ".") {
+		return text
 	}
 
-	return startSentence(strings.TrimSuffix(text, ".")) + "."
+	return prose.Format("%v.", text)
 }

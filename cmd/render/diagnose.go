@@ -231,14 +231,14 @@ func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 		printEvidence(o, "    why   ", c.Evidence)
 	}
 
-	o.HangList("    "+o.Paint(ui.Cyan, "do")+"    ", c.Remediation.String())
+	o.HangList("    "+o.Paint(ui.Cyan, "do")+"    ", c.Remediation)
 
-	if c.Danger != "" && !c.Remediation.IsZero() {
-		o.Hang("    "+o.Paint(ui.Cyan, "risk")+"  ", c.Danger)
+	if !c.Danger.IsZero() && !c.Remediation.IsZero() {
+		o.Hangf("    "+o.Paint(ui.Cyan, "risk")+"  ", "%v", c.Danger)
 	}
 
 	if c.Help != "" && c.Result != finding.Note {
-		o.Hang("    see   ", c.Help)
+		o.Hangf("    see   ", "%v", advice.Run(c.Help))
 	}
 }
 

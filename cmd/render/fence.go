@@ -50,7 +50,7 @@ func Alternatives(o *ui.Output, list []forceremove.Alternative) {
 	}
 
 	for i, a := range list {
-		o.Hang(fmt.Sprintf("  %d. ", i+1), a.Title+": "+a.Procedure.String())
+		o.Hangf(fmt.Sprintf("  %d. ", i+1), "%s: %v", a.Title, a.Procedure)
 
 		if a.Command != "" {
 			o.Printf("     %s\n", ui.Clean(a.Command))

@@ -22,8 +22,8 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	are := humanize.PluralWord(len(plan.Stores), "store is", "stores are")
 
 	printForecast(o, plan.Stores, plan.Forecast, plan.Findings, plan.View,
-		"until the "+are+" Tombstone:",
-		advice.CancelOffline.On(plan.View.ClusterArgs, storeIDs(plan.Stores)...).String())
+		advice.Text("until the "+are+" Tombstone:"),
+		advice.CancelOffline.On(plan.View.ClusterArgs, storeIDs(plan.Stores)...).Advice())
 
 	var text string
 	if slices.ContainsFunc(pending, isOfflineStep) {
@@ -80,11 +80,11 @@ func printForceRemove(o *ui.Output, view *change.View, pending []change.Step) {
 	duration := describeRepair(view)
 	printFact(o, "Duration", duration...)
 
-	if view.Speed != "" {
+	if !view.Speed.IsZero() {
 		printFact(o, "Speed", view.Speed)
 	}
 
-	if duration != nil || view.Speed != "" {
+	if duration != nil || !view.Speed.IsZero() {
 		o.Blank()
 	}
 
@@ -92,9 +92,9 @@ func printForceRemove(o *ui.Output, view *change.View, pending []change.Step) {
 }
 
 // printFact prints one sentence per line, with a label before the first.
-func printFact(o *ui.Output, label string, sentences ...string) {
+func printFact[S string | advice.Advice](o *ui.Output, label string, sentences ...S) {
 	for _, text := range sentences {
-		o.Hang(fmt.Sprintf("  %-12s", label), text)
+		o.Hangf(fmt.Sprintf("  %-12s", label), "%v", text)
 		label = ""
 	}
 }
@@ -113,7 +113,7 @@ func printForecast(
 	ahead *placement.Forecast,
 	findings []finding.Finding,
 	view change.View,
-	undo ...string,
+	undo ...advice.Advice,
 ) {
 	if ahead == nil {
 		ahead = new(placement.Forecast)
@@ -128,7 +128,7 @@ func printForecast(
 		printFact(o, "", fmt.Sprintf("one by one: up to %d times as long", view.SequentialStores))
 	}
 
-	if view.Speed != "" {
+	if !view.Speed.IsZero() {
 		printFact(o, "Speed", view.Speed)
 	}
 
@@ -238,7 +238,7 @@ func describeDuration(o *placement.Forecast, view *change.View) []string {
 	isMuchShorter := best <= own.TimeLeft*3/4 && humanize.FormatMinimum(best) != least
 
 	switch {
-	case view.Speed != "":
+	case !view.Speed.IsZero():
 		least += " at the current limit"
 	case isMuchShorter:
 		least += "; with " + view.FormatOption(advice.Speed("auto")) + " " + humanize.FormatMinimum(best)
@@ -264,7 +264,7 @@ func describeRepair(view *change.View) []string {
 	}
 
 	switch {
-	case view.Speed != "":
+	case !view.Speed.IsZero():
 		return sentences
 	case repair.UntunableReason != "":
 		return append(sentences, "ebb cannot raise the speed: "+repair.UntunableReason)

@@ -29,7 +29,7 @@ func Jobs(o *ui.Output, jobs []jobview.JobView, now time.Time) {
 		o.Table(lists.Map(j.Stores, jobRow))
 
 		if !j.NextStep.IsZero() {
-			o.Hang("", startSentence(j.NextStep.Line()))
+			o.Hangf("", "%v", startSentence(j.NextStep.Inline()))
 		}
 	}
 }

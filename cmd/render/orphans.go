@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/internal/text/humanize"
 	"ebb/operators"
@@ -17,8 +18,8 @@ var orphanStyles = map[string]ui.Style{
 }
 
 // Orphans prints a title and the orphans grouped by reason, with example Regions and advice. It prints
-// nothing if there are no orphans.
-func Orphans(o *ui.Output, title string, orphans []operators.Orphan) {
+// nothing if there are no orphans. advise can be nil.
+func Orphans(o *ui.Output, title string, orphans []operators.Orphan, advise func(operators.Tally) advice.Advice) {
 	if len(orphans) > 0 {
 		o.Line(ui.Bold, title)
 	}
@@ -30,8 +31,8 @@ func Orphans(o *ui.Output, title string, orphans []operators.Orphan) {
 		o.Hang("  "+o.Paint(orphanStyles[t.Verdict], verdict)+"  ",
 			fmt.Sprintf("%s: %s (Region %s)", humanize.CountWithNoun(t.Count, "peer"), t.Text, t.RegionCount))
 
-		if t.Remediation != "" {
-			o.Hang("          "+o.Paint(ui.Cyan, "do")+"  ", t.Remediation)
+		if advise != nil && !advise(t).IsZero() {
+			o.Hangf("          "+o.Paint(ui.Cyan, "do")+"  ", "%v", advise(t).Inline())
 		}
 	}
 }

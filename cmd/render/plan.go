@@ -81,7 +81,7 @@ func Plan(o *ui.Output, plan *change.Plan) {
 		printDeletions(o, plan, pending)
 
 	case plan.Command == change.OpResume && len(pending) == 1: // the title names the step
-		printUndo(o, []string{pending[0].Undo})
+		printUndo(o, []advice.Advice{pending[0].Undo})
 
 	default:
 		printSteps(o, pending)
@@ -100,7 +100,7 @@ func describePurpose(plan *change.Plan, pending []change.Step) string {
 	case view.IsRebuild:
 		words = "rebuild %s"
 	case plan.Command != change.OpScaleIn:
-	case view.Speed != "" && !slices.ContainsFunc(pending, isOfflineStep):
+	case !view.Speed.IsZero() && !slices.ContainsFunc(pending, isOfflineStep):
 		words = "speed up the scale-in of %s"
 	case view.IsSpeedOnly:
 		words = "slow down the scale-in of %s"
@@ -290,7 +290,7 @@ func listSteps(o *ui.Output, steps []change.Step, perKind int) {
 func printSteps(o *ui.Output, pending []change.Step) {
 	const most = 2
 
-	var undo []string
+	var undo []advice.Advice
 
 	kinds := lists.Groups(pending, func(s change.Step) string {
 		return string(s.Kind)
@@ -300,8 +300,8 @@ func printSteps(o *ui.Output, pending []change.Step) {
 		first := undo == nil
 
 		for _, s := range steps {
-			if first && s.Undo != "" || s.Undo == change.NoUndo {
-				undo = lists.AppendNew(undo, s.Undo)
+			if first || s.Undo.Equal(change.NoUndo) {
+				undo = advice.AppendNew(undo, s.Undo)
 			}
 		}
 	}
@@ -315,14 +315,14 @@ func printSteps(o *ui.Output, pending []change.Step) {
 const NoUndo = "This cannot be undone."
 
 // printUndo prints how to undo a plan.
-func printUndo(o *ui.Output, undo []string) {
-	if slices.Contains(undo, change.NoUndo) { // one irreversible step makes the whole plan irreversible
+func printUndo(o *ui.Output, undo []advice.Advice) {
+	if slices.ContainsFunc(undo, change.NoUndo.Equal) { // one irreversible step makes the whole plan irreversible
 		o.Line(ui.Red, NoUndo)
 		return
 	}
 
 	for _, how := range undo {
-		o.Hang("Undo: ", how)
+		o.Hangf("Undo: ", "%v", how)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"ebb/internal/migration/progress"
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
+	"ebb/internal/text/prose"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -86,7 +87,7 @@ func NewProgress(o *ui.Output, now func() time.Time, isVerbose bool) *Progress {
 }
 
 // ProgressLine prints one line of progress. It starts with the mark on a terminal, and with the time in a pipe.
-func ProgressLine(o *ui.Output, at time.Time, mark Mark, text string) {
+func ProgressLine(o *ui.Output, at time.Time, mark Mark, text prose.Source) {
 	head := o.Paint(mark.style, mark.symbol) + " "
 
 	switch {
@@ -96,24 +97,31 @@ func ProgressLine(o *ui.Output, at time.Time, mark Mark, text string) {
 		head = o.Paint(mark.style, mark.ascii) + " "
 	}
 
-	o.Hang(head, startSentence(text))
+	o.Hangf(head, "%v", startSentence(text))
 }
 
 // firstWord matches a text that starts with a word, and not with an address or a path.
 var firstWord = regexp.MustCompile(`^([a-z]+)[,;:]? `)
 
 // startSentence capitalizes a text, unless it starts with a name.
-func startSentence(text string) string {
-	word := firstWord.FindStringSubmatch(text)
+func startSentence(source prose.Source) prose.Text {
+	text := source.Prose()
+
+	word := firstWord.FindStringSubmatch(text.String())
 	if word == nil || word[1] == "ebb" || word[1] == "tiup" {
 		return text
 	}
 
-	return capitalize(text)
+	return prose.Format("%s%v", capitalize(word[1]), text.Slice(len(word[1]), len(text.String())))
 }
 
 // Line prints a line of progress.
-func (p *Progress) Line(mark Mark, text string) { ProgressLine(p.out, p.now(), mark, text) }
+func (p *Progress) Line(mark Mark, text string) { p.Linef(mark, "%s", text) }
+
+// Linef is Line for text with commands; see [prose.Format].
+func (p *Progress) Linef(mark Mark, format string, args ...any) {
+	ProgressLine(p.out, p.now(), mark, prose.Format(format, args...))
+}
 
 // Event is like Line for something that happens during a long wait. It also has its time on a terminal.
 func (p *Progress) Event(mark Mark, text string) {
@@ -286,7 +294,7 @@ func (p *Progress) printStep(plan *change.Plan, o change.Outcome) {
 	case change.AlreadyDone:
 		p.Line(Neutral, "already done: "+o.Step.Text)
 	case change.Skipped:
-		p.Line(Attention, "skipped: "+o.Note)
+		p.Linef(Attention, "skipped: %v", o.SkipReason)
 	case change.Failed:
 		p.Line(Failure, "failed: "+o.Step.Text+note)
 	case change.Unknown:

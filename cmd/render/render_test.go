@@ -157,9 +157,9 @@ func TestPlanListsEachUndo(t *testing.T) {
 	streams := ui.NewTestStreams("")
 
 	Plan(streams.Out, &change.Plan{Steps: []change.Step{
-		{Kind: "mask", Undo: "on a"},
-		{Kind: "mask", Undo: "on b"},
-		{Kind: "edit", Undo: "from the backup"},
+		{Kind: "mask", Undo: advice.Text("on a")},
+		{Kind: "mask", Undo: advice.Text("on b")},
+		{Kind: "edit", Undo: advice.Text("from the backup")},
 	}})
 
 	if screen := streams.OutBuf.String(); !strings.HasSuffix(screen, "\nUndo: on a\nUndo: on b\n") {

@@ -4,6 +4,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/loss"
 	"ebb/internal/cli/ui"
+	"ebb/internal/x/lists"
 )
 
 // Replicas prints how many Regions lack live replicas, if any do. count can be nil.
@@ -19,18 +20,21 @@ func Replicas(o *ui.Output, count *loss.Replicas) {
 }
 
 func printRebuilds(o *ui.Output, rebuilds []advice.RebuildStatus) {
-	for _, text := range DescribeRebuilds(rebuilds) {
-		o.Hang("", Sentence(text))
+	for _, text := range DescribeReplicas(nil, rebuilds) {
+		o.Hangf("", "%v", sentenceOf(text))
 	}
 }
 
-// DescribeRebuilds returns a sentence for each rebuild, and one for the command that continues it.
-func DescribeRebuilds(rebuilds []advice.RebuildStatus) (sentences []string) {
+// DescribeReplicas returns the sentences of count, which can be nil. It adds one for each rebuild, and one for the command
+// that continues it.
+func DescribeReplicas(count *loss.Replicas, rebuilds []advice.RebuildStatus) []advice.Advice {
+	sentences := lists.Map(count.Describe(), advice.Text)
+
 	for _, rebuild := range rebuilds {
-		sentences = append(sentences, rebuild.String())
+		sentences = append(sentences, advice.Text(rebuild.String()))
 
 		if !rebuild.Continue.IsZero() {
-			sentences = append(sentences, "to continue it: "+rebuild.Continue.String())
+			sentences = append(sentences, advice.New("to continue it: %v", rebuild.Continue))
 		}
 	}
 

@@ -101,7 +101,7 @@ func formatLimit(l limits.EffectiveLimit) string {
 func printSpeedUp(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	undo := "press Ctrl-C; the scale-in continues at the configured speed"
 
-	if plan.View.Speed != "" {
+	if !plan.View.Speed.IsZero() {
 		printFact(o, "Speed", plan.View.Speed)
 
 		undo = "press Ctrl-C to stop raising the speed; the scale-in continues"

@@ -89,19 +89,19 @@ type SpeedEvent struct {
 }
 
 // DescribeRepair returns the sentences about the missing replicas and the rebuilds that a watch has seen.
-func DescribeRepair(w *progress.Watch) []string {
+func DescribeRepair(w *progress.Watch) []advice.Advice {
 	if w.Report == nil {
 		return nil
 	}
 
-	return append(w.Replicas.Describe(), DescribeRebuilds(w.Report.Rebuilds)...)
+	return DescribeReplicas(w.Replicas, w.Report.Rebuilds)
 }
 
 // WatchHeadlines returns the lines above the progress table, fitted to width.
 func WatchHeadlines(w *progress.Watch, width int) []string {
 	var lines []string
 	for _, text := range DescribeRepair(w) {
-		lines = append(lines, ui.HangLines("", ui.Clean(Sentence(text)), width)...)
+		lines = append(lines, ui.HangProse("", sentenceOf(text), width)...)
 	}
 
 	lines = append(lines, ui.HangLines("", Headline(w), width)...)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/pdclient"
@@ -43,14 +44,14 @@ type kindError struct {
 }
 
 // Wrap returns an error of kind k that wraps err, which must not be nil. The hint suggests the user's next
-// step. If it is empty, the hints of err apply.
-func (k Kind) Wrap(err error, hint string) error {
-	return &kindError{hintedError{err, hint}, k}
+// step, and is formatted with args as by [advice.New]. If it is empty, the hints of err apply.
+func (k Kind) Wrap(err error, hint string, args ...any) error {
+	return &kindError{hintedError{err, advice.New(hint, args...).Inline()}, k}
 }
 
-// New is like Wrap for an error without a cause.
-func (k Kind) New(text, hint string) error {
-	return k.Wrap(errors.New(text), hint)
+// New is like Wrap for an error without a cause. args belong to hint.
+func (k Kind) New(text, hint string, args ...any) error {
+	return k.Wrap(errors.New(text), hint, args...)
 }
 
 // HasKind reports whether err contains an error made by [Kind.Wrap] or [Kind.New].

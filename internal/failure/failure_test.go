@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
@@ -73,7 +74,7 @@ func TestHints(t *testing.T) {
 		{"an added hint comes last", AddHint(inner, "added"), []string{"inner", "added"}},
 		{"joined errors", errors.Join(inner, WithHint(io.EOF, "other"), inner), []string{"inner", "other"}},
 	} {
-		if got := Hints(test.err); !slices.Equal(got, test.want) {
+		if got := lists.Map(Hints(test.err), advice.Advice.String); !slices.Equal(got, test.want) {
 			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
 		}
 	}

@@ -64,7 +64,7 @@ type Cluster struct {
 	// Now returns the local time, for timeouts. PDNow returns the time on PD's clock, for shared records.
 	Now, PDNow func() time.Time
 	Sleep      func(context.Context, time.Duration) error
-	Notify     func(text string)
+	Notify     func(format string, args ...any)
 }
 
 // A StoreList is the result of one request for PD's stores.
@@ -90,7 +90,7 @@ func (s *Cluster) ReadStores(ctx context.Context) StoreList {
 func (s *Cluster) AddTopologyRemoval(plan *change.Plan, when string, list []*Deployment) {
 	step := change.Step{
 		Kind:   change.StepRemoveFromTopology,
-		Undo:   "from the backup that ebb saves next to the file",
+		Undo:   advice.Text("from the backup that ebb saves next to the file"),
 		Always: true,
 	}
 
@@ -117,7 +117,7 @@ func (s *Cluster) AddTopologyRemoval(plan *change.Plan, when string, list []*Dep
 
 		if nodes == nil {
 			return "", &change.SkipError{
-				Reason: "the topology is unchanged: no host is clean, or other stores now use the addresses",
+				Reason: advice.Text("the topology is unchanged: no host is clean, or other stores now use the addresses"),
 			}
 		}
 

@@ -191,8 +191,8 @@ var noBusPattern = regexp.MustCompile(`Failed to (connect to (user scope )?bus|g
 // AdviseOnLogin returns the advice for an error from Connect or Inspect.
 func (d *Deployment) AdviseOnLogin(err error) advice.Advice {
 	if d.HasUserUnits() && noBusPattern.MatchString(err.Error()) {
-		return advice.Text("the deploy user has no systemd instance on " + d.SSHAddress + "; run this on the host as that user: " +
-			"loginctl enable-linger")
+		return advice.New("the deploy user has no systemd instance on %s; run this on the host as that user: %v",
+			d.SSHAddress, advice.Run("loginctl enable-linger"))
 	}
 
 	if errors.Is(err, ownership.ErrUnreadable) {

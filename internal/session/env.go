@@ -2,12 +2,12 @@ package session
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"sync"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/session/tiup"
 	"ebb/pdclient"
 )
@@ -67,21 +67,22 @@ func Every(ctx context.Context, interval time.Duration, do func(context.Context)
 	}
 }
 
-// A Notifier shows messages to the user. It must be safe for concurrent use.
+// A Notifier shows messages to the user. They are [advice.Advice], so that they keep their commands. It
+// must be safe for concurrent use.
 type Notifier interface {
 	// Progress shows what a command is doing or has done. JSON output omits it, because the events have the same facts.
 	// With once, a text that was shown before is not repeated.
-	Progress(text string, once bool)
+	Progress(text advice.Advice, once bool)
 	// Activity shows what a command is busy with. On a terminal, the next output replaces it.
 	Activity(text string)
 	// Conclude adds a text to the lines with which the command ends. A repeated text is added once.
-	Conclude(part ConclusionPart, text string)
+	Conclude(part ConclusionPart, text advice.Advice)
 	// Note shows information.
-	Note(text string)
+	Note(text advice.Advice)
 	// Warn shows a problem that does not stop the command.
-	Warn(text string)
+	Warn(text advice.Advice)
 	// Hint shows a remediation for the preceding message.
-	Hint(text string)
+	Hint(text advice.Advice)
 	// StartRegionScan starts a progress display. The caller passes the number of Regions read so far
 	// to update, and calls done to remove the display.
 	StartRegionScan() (update func(regions int), done func())
@@ -99,32 +100,34 @@ const (
 
 // Resultf reports at the end of the command what it has achieved.
 func (e *Env) Resultf(format string, args ...any) {
-	e.Notifier.Conclude(Result, fmt.Sprintf(format, args...))
+	e.Notifier.Conclude(Result, advice.New(format, args...))
 }
 
 // Remarkf reports at the end of the command what remains.
 func (e *Env) Remarkf(format string, args ...any) {
-	e.Notifier.Conclude(Remark, fmt.Sprintf(format, args...))
+	e.Notifier.Conclude(Remark, advice.New(format, args...))
 }
 
 // NextStepf suggests an action at the end of the command.
 func (e *Env) NextStepf(format string, args ...any) {
-	e.Notifier.Conclude(NextStep, fmt.Sprintf(format, args...))
+	e.Notifier.Conclude(NextStep, advice.New(format, args...))
 }
 
 // Progressf formats a line of progress and sends it to the Notifier.
 func (e *Env) Progressf(format string, args ...any) {
-	e.Notifier.Progress(fmt.Sprintf(format, args...), false)
+	e.Notifier.Progress(advice.New(format, args...), false)
 }
 
-// ProgressOnce sends a line of progress that is not repeated.
-func (e *Env) ProgressOnce(text string) { e.Notifier.Progress(text, true) }
+// ProgressOnce is like Progressf for a line that is not repeated.
+func (e *Env) ProgressOnce(format string, args ...any) {
+	e.Notifier.Progress(advice.New(format, args...), true)
+}
 
 // Notef formats a note and sends it to the Notifier.
-func (e *Env) Notef(format string, args ...any) { e.Notifier.Note(fmt.Sprintf(format, args...)) }
+func (e *Env) Notef(format string, args ...any) { e.Notifier.Note(advice.New(format, args...)) }
 
 // Warnf formats a warning and sends it to the Notifier.
-func (e *Env) Warnf(format string, args ...any) { e.Notifier.Warn(fmt.Sprintf(format, args...)) }
+func (e *Env) Warnf(format string, args ...any) { e.Notifier.Warn(advice.New(format, args...)) }
 
 // Hintf formats a hint and sends it to the Notifier.
-func (e *Env) Hintf(format string, args ...any) { e.Notifier.Hint(fmt.Sprintf(format, args...)) }
+func (e *Env) Hintf(format string, args ...any) { e.Notifier.Hint(advice.New(format, args...)) }

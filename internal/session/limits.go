@@ -30,6 +30,6 @@ func (c *Conn) LimitsConfig() limits.Config {
 			return c.IsPDLeaderNew(ctx, snap.ClusterID(), snap.ReadAt)
 		},
 		HasSchedulingService: c.PD.HasSchedulingService,
-		Warn:                 c.Env.Notifier.Warn,
+		Warn:                 c.Env.Warnf,
 	}
 }

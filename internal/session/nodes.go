@@ -33,7 +33,7 @@ func (sess *Session) FindNodes(names []string) ([]topology.Node, error) {
 func (c *Conn) SelectNodes(match *topology.Match, names []string) ([]topology.Node, error) {
 	nodes, err := match.Select(names)
 	if err != nil && len(failure.Hints(err)) == 0 {
-		err = failure.WithHint(err, "to list the nodes and their store IDs: "+advice.Display.On(c.ClusterArgs).String())
+		err = failure.WithHint(err, "to list the nodes and their store IDs: %v", advice.Display.On(c.ClusterArgs))
 	}
 
 	return nodes, err
@@ -46,8 +46,8 @@ func (sess *Session) FindStores(names []string) ([]topology.Node, error) {
 		if nodes[i].Store == nil {
 			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("node %s: PD has no store at %s", nodes[i].Name(), nodes[i].Address()),
-				fmt.Sprintf("restart it if it should join the cluster; to remove it: %v",
-					advice.Prune.On(sess.ClusterArgs).WithNodes(nodes[i].Name())),
+				"restart it if it should join the cluster; to remove it: %v",
+				advice.Prune.On(sess.ClusterArgs).WithNodes(nodes[i].Name()),
 			)
 		}
 	}
@@ -99,8 +99,8 @@ func (v *View) UnregisteredNodes(snap *cluster.Snapshot) []topology.Node {
 }
 
 // AdviseOnUnregistered returns the ways forward for one of the [View.UnregisteredNodes].
-func (sess *Session) AdviseOnUnregistered(n *topology.Node) string {
-	return fmt.Sprintf("restart %s, so that it registers with PD again: %s; if it is lost: %s",
+func (sess *Session) AdviseOnUnregistered(n *topology.Node) advice.Advice {
+	return advice.New("restart %s, so that it registers with PD again: %s; if it is lost: %s",
 		n.Name(), sess.RestartAdvice(n), machine.RemoveCommand(sess.Topology.ClusterName, []string{n.Name()}, true))
 }
 

@@ -2,7 +2,6 @@ package session
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"ebb/internal/analysis/advice"
@@ -50,8 +49,8 @@ func (sess *Session) setRestored(isRestored, hasFinding bool) {
 	}
 }
 
-func (c *Conn) resumeHint() string {
-	return fmt.Sprintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(c.ClusterArgs))
+func (c *Conn) resumeHint() advice.Advice {
+	return advice.New("when the stores are back, resume scheduling: %v", advice.PDResume.On(c.ClusterArgs))
 }
 
 // RestoreNotes returns the warning of [Session.WarnIfRestored] with its hint, for the notes of a JSON
@@ -61,7 +60,7 @@ func (c *Conn) RestoreNotes() []string {
 		return nil
 	}
 
-	return []string{restoredText + "; " + c.resumeHint()}
+	return []string{restoredText + "; " + c.resumeHint().Line()}
 }
 
 // ReadAwaitsResume reads whether PD was restored, and ebb pd resume has not completed.

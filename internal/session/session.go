@@ -196,7 +196,7 @@ func (c *Conn) load() (*Session, error) {
 	}
 
 	if len(c.Options.PDEndpoints) == 0 && len(f.Topology.PDEndpoints()) == 0 {
-		return nil, damagedTopologyError(fmt.Errorf("%s: no pd_servers", f.Path), f.Path, "specify the PD URL with -u")
+		return nil, damagedTopologyError(fmt.Errorf("%s: no pd_servers", f.Path), f.Path, advice.Text("specify the PD URL with -u"))
 	}
 
 	sess.Topology = f.Topology
@@ -296,7 +296,8 @@ func (o *Options) loadTopology() (f *file.File, err error) {
 	switch invalid, isInvalid := errors.AsType[*file.InvalidError](err); {
 	case isInvalid:
 		return nil, damagedTopologyError(err, invalid.Path,
-			"correct the file; to see the cluster without it: "+advice.Display.On(advice.ClusterArgs{Words: "-u http://HOST:2379"}).String())
+			advice.New("correct the file; to see the cluster without it: %v",
+				advice.Display.On(advice.ClusterArgs{Words: "-u http://HOST:2379"})))
 	case o.TopologyPath != "" && errors.Is(err, fs.ErrNotExist):
 		return nil, failure.InvalidInput.Wrap(err, "-t takes a file; specify a tiup cluster by name, without -t")
 	case err != nil:
@@ -308,10 +309,10 @@ func (o *Options) loadTopology() (f *file.File, err error) {
 
 // damagedTopologyError adds two remedies to the error of a topology file: the PD that its latest
 // backup names, and the backup itself. If there is no backup, it adds hint instead.
-func damagedTopologyError(err error, path, hint string) error {
+func damagedTopologyError(err error, path string, hint advice.Advice) error {
 	backup, written := file.LatestBackup(path)
 	if backup == nil {
-		return failure.InvalidInput.Wrap(err, hint)
+		return failure.InvalidInput.Wrap(err, "%v", hint)
 	}
 
 	pd := "-u " + shellword.Quote(backup.Topology.PDEndpoints()[0])
@@ -320,11 +321,11 @@ func damagedTopologyError(err error, path, hint string) error {
 	}
 
 	return errors.Join(
-		failure.InvalidInput.Wrap(err, "to see the cluster without the file: "+advice.Display.On(advice.ClusterArgs{Words: pd}).String()),
+		failure.InvalidInput.Wrap(err, "to see the cluster without the file: %v", advice.Display.On(advice.ClusterArgs{Words: pd})),
 		failure.InvalidInput.Wrap(
 			fmt.Errorf("its latest backup is from %s and does not include later changes",
 				written.Format("2006-01-02 15:04")),
-			fmt.Sprintf("to restore it: cp %s %s", shellword.Quote(backup.Path), shellword.Quote(path)),
+			"to restore it: %v", advice.Run(shellword.Join("cp", backup.Path, path)),
 		),
 	)
 }
@@ -377,10 +378,10 @@ func (c *Conn) verifyClusterID(path string, id uint64) error {
 		}
 	case remembered != id:
 		other := fmt.Errorf("its ID is %d, but %s belongs to cluster %d", id, path, remembered)
-		hint := fmt.Sprintf("check the PD addresses; if the topology now describes cluster %d, confirm that once: %v", id, confirm)
+		hint := advice.New("check the PD addresses; if the topology now describes cluster %d, confirm that once: %v", id, confirm)
 
 		if o.Mutating {
-			return failure.Refused.Wrap(other, hint)
+			return failure.Refused.Wrap(other, "%v", hint)
 		}
 
 		c.Env.Warnf("a different cluster responded: %v", other)
@@ -419,7 +420,7 @@ func (sess *Session) WarnTruncatedTopology() {
 	for _, n := range topology.MatchStores(backup.Topology, sess.Snap.Stores).Nodes {
 		if n.Store != nil && slices.Contains(StoreIDs(lacking), n.Store.ID) {
 			sess.Env.Warnf("%s may be truncated: it lacks %s, which is in its latest backup", sess.File.Path, n.Name())
-			sess.Env.Hintf("compare them: diff%s%s", formatFlag("", backup.Path), formatFlag("", sess.File.Path))
+			sess.Env.Hintf("compare them: %v", advice.Run(shellword.Join("diff", backup.Path, sess.File.Path)))
 
 			return
 		}

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/host/statusapi"
 	"ebb/internal/session"
 	"ebb/pdclient"
@@ -87,7 +88,7 @@ type noteCounter struct {
 	notes atomic.Int64
 }
 
-func (n *noteCounter) Note(string) { n.notes.Add(1) }
+func (n *noteCounter) Note(advice.Advice) { n.notes.Add(1) }
 
 // openWithStatusPorts opens a cluster whose status ports send the body that respond returns.
 func openWithStatusPorts(t *testing.T, pd *pdtest.PD, respond func(address string) string) *session.Session {

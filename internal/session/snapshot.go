@@ -162,7 +162,7 @@ func (sess *Session) readAndProbe(ctx context.Context) (*Session, error) {
 
 func (c *Conn) changingLeaderError() error {
 	err := fmt.Errorf("the PD leader has kept changing for %s and is missing store heartbeats", heartbeatTimeout)
-	return failure.Unreachable.Wrap(err, "to find the cause: "+advice.PDHealth.On(c.ClusterArgs).String())
+	return failure.Unreachable.Wrap(err, "to find the cause: %v", advice.PDHealth.On(c.ClusterArgs))
 }
 
 // PreliminarySnapshot is a fast form of [Session.ReadOnce] that lacks the health of PD's members, and does not wait

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/session"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
@@ -52,8 +53,8 @@ func TestReadLeavesTheSessionUnchanged(t *testing.T) {
 // quietNotifier ignores notes and hints.
 type quietNotifier struct{ session.Notifier }
 
-func (quietNotifier) Note(string) {}
-func (quietNotifier) Hint(string) {}
+func (quietNotifier) Note(advice.Advice) {}
+func (quietNotifier) Hint(advice.Advice) {}
 
 // roundTripFunc adapts a function to http.RoundTripper.
 type roundTripFunc func(*http.Request) (*http.Response, error)

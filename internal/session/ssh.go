@@ -57,7 +57,7 @@ func (sess *Session) HostCluster(ctx context.Context, dialer Dialer) (*host.Clus
 		Now:       sess.Env.Now,
 		PDNow:     sess.Now,
 		Sleep:     sess.Env.Sleep,
-		Notify:    sess.Env.Notifier.Note,
+		Notify:    sess.Env.Notef,
 	}
 
 	hostCluster.ReloadTopology = func() *topology.Topology { return cmp.Or(sess.CurrentTopology(), hostCluster.Topology) }

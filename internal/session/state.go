@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/state"
 	"ebb/internal/state/pdkeys"
 	"ebb/internal/text/shellword"
@@ -65,8 +66,8 @@ func (k *StateStorage) ReportInvalidKey(err *state.InvalidKeyError) {
 	}
 
 	request := `{"key":"` + base64.StdEncoding.EncodeToString([]byte(err.Key)) + `"}`
-	k.env.Hintf("%s, delete it: curl%s %s", condition,
-		certificateFlags(k.tls), shellword.Join(k.pd.URL()+"/v3/kv/deleterange", "-d", request))
+	k.env.Hintf("%s, delete it: %v", condition,
+		advice.Run("curl"+certificateFlags(k.tls)+" "+shellword.Join(k.pd.URL()+"/v3/kv/deleterange", "-d", request)))
 }
 
 // LocalReason returns why the state is kept in a local file, which other machines cannot see. It returns nil if the

@@ -29,12 +29,12 @@ func (sess *Session) CheckTiupIdle(ctx context.Context) error {
 	processes, err := sess.Env.ListTiup(ctx)
 	if err != nil {
 		return failure.Inconclusive.Wrap(fmt.Errorf("check whether tiup is running: %w", err),
-			advice.Text("run ebb as a user who can list the processes of this machine").Line())
+			"run ebb as a user who can list the processes of this machine")
 	}
 
 	if command := tiup.FindCommand(processes, sess.File.ClusterDir()); command != nil {
 		return failure.Locked.Wrap(&TiupBusyError{*command},
-			advice.Text("finish or cancel the tiup command, then run the same ebb command again").Line())
+			"finish or cancel the tiup command, then run the same ebb command again")
 	}
 
 	return nil
@@ -59,7 +59,7 @@ func (sess *Session) checkNotListedByTiup(nodes []topology.Node) error {
 			return failure.InvalidInput.Wrap(
 				fmt.Errorf("tiup cluster %s also lists %s, but ebb would edit only %s; the next tiup cluster reload would fail",
 					name, humanize.AbbreviateList(listed), sess.File.Path),
-				"specify the cluster by name: "+sess.Options.SameCommandOn(name))
+				"specify the cluster by name: %v", advice.Run(sess.Options.SameCommandOn(name)))
 		}
 	}
 

@@ -225,8 +225,9 @@ func (f *File) CheckScaleOut() error {
 	}
 
 	return &topology.FixableError{
-		Err: fmt.Errorf("cluster %s: %w", name, ErrScaleOut),
-		Advice: fmt.Sprintf("finish it first: tiup cluster scale-out %s --stage2; this removes the lock file %s",
+		Err:    fmt.Errorf("cluster %s: %w", name, ErrScaleOut),
+		Advice: "finish it first: ",
+		Command: fmt.Sprintf("tiup cluster scale-out %s --stage2; this removes the lock file %s",
 			shellword.Quote(name), lock),
 	}
 }

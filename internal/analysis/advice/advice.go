@@ -4,16 +4,16 @@
 package advice
 
 import (
-	"fmt"
 	"slices"
-	"strings"
+
+	"ebb/internal/text/prose"
 )
 
 // Advice is a sentence with embedded commands, or a list of alternatives. It is immutable. The zero
 // Advice means that there is nothing to do.
 type Advice struct {
 	// text has one line for each alternative, and line joins them with "; or".
-	text, line string
+	text, line prose.Text
 
 	commands []Command
 
@@ -21,13 +21,16 @@ type Advice struct {
 	alternatives []Advice
 }
 
-// Text returns advice that recommends no command of ebb.
-func Text(text string) Advice { return Advice{text: text, line: text} }
+// Text returns advice that recommends no command.
+func Text(text string) Advice { return Advice{text: prose.Plain(text), line: prose.Plain(text)} }
 
-// New formats advice as [fmt.Sprintf] does. It recommends the commands of all arguments that are a
+// Run returns advice that is a command line of another program, or one of ebb that is known only as text.
+func Run(line string) Advice { return Advice{text: prose.Command(line), line: prose.Command(line)} }
+
+// New formats advice as [prose.Format] does. It recommends the commands of all arguments that are a
 // [Command] or an [Advice].
 func New(format string, args ...any) Advice {
-	a := Advice{text: fmt.Sprintf(format, args...)}
+	a := Advice{text: prose.Format(format, args...)}
 	inline := slices.Clone(args)
 
 	for i, arg := range args {
@@ -40,9 +43,33 @@ func New(format string, args ...any) Advice {
 		}
 	}
 
-	a.line = fmt.Sprintf(format, inline...)
+	a.line = prose.Format(format, inline...)
 
 	return a
+}
+
+// Join returns all advice of a list, with separator between its entries.
+func Join(list []Advice, separator string) (joined Advice) {
+	for i, a := range list {
+		if i > 0 {
+			a = New("%v%s%v", joined, separator, a)
+		}
+
+		joined = a
+	}
+
+	return joined
+}
+
+// AppendNew appends the advice that list does not have yet. It skips zero values.
+func AppendNew(list []Advice, more ...Advice) []Advice {
+	for _, a := range more {
+		if !a.IsZero() && !slices.ContainsFunc(list, a.Equal) {
+			list = append(list, a)
+		}
+	}
+
+	return list
 }
 
 // OneOf lists alternatives of which any one is enough. See [Choose].
@@ -70,23 +97,17 @@ func Choose(n int, alternatives ...Advice) Advice {
 		}
 	}
 
-	var (
-		a            Advice
-		texts, lines []string
-	)
+	a := New("\n- %v", Join(flat, "\n- "))
+	a.line = flat[0].line
 
-	for _, alternative := range flat {
-		texts = append(texts, "\n- "+alternative.text)
-		lines = append(lines, alternative.line)
-		a.commands = append(a.commands, alternative.commands...)
+	for _, alternative := range flat[1:] {
+		a.line = a.line.Or(alternative.line)
 	}
 
-	list, line := strings.Join(texts, ""), strings.Join(lines, "; or ")
 	if n > 1 {
-		a.text = fmt.Sprintf("%d of these:%s", n, list)
-		a.line = fmt.Sprintf("%d of these: %s", n, line)
+		a.text, a.line = prose.Format("%d of these:%v", n, a.text), prose.Format("%d of these: %v", n, a.line)
 	} else {
-		a.text, a.line, a.alternatives = "one of these:"+list, line, flat
+		a.text, a.alternatives = prose.Format("one of these:%v", a.text), flat
 	}
 
 	return a
@@ -103,7 +124,10 @@ func InOrder(title string, steps ...Advice) Advice {
 }
 
 // IsZero reports whether there is nothing to do.
-func (a Advice) IsZero() bool { return a.text == "" }
+func (a Advice) IsZero() bool { return a.String() == "" }
+
+// Equal reports whether other has the same text.
+func (a Advice) Equal(other Advice) bool { return a.String() == other.String() }
 
 // Or returns the advice, or fallback if the advice is zero.
 func (a Advice) Or(fallback Advice) Advice {
@@ -128,16 +152,19 @@ func (a Advice) Recommends(action Action, options ...Option) bool {
 }
 
 // String returns the text, with each alternative on a line of its own.
-func (a Advice) String() string { return a.text }
+func (a Advice) String() string { return a.text.String() }
 
-// Line returns the text with all alternatives on one line, as the hint of an error needs it.
-func (a Advice) Line() string { return a.line }
+// Prose implements [prose.Source].
+func (a Advice) Prose() prose.Text { return a.text }
 
-// Inline returns the advice as a single alternative whose text is the result of Line.
+// Line returns the text with all alternatives on one line.
+func (a Advice) Line() string { return a.line.String() }
+
+// Inline returns the advice as a single alternative whose text is the result of Line, as the hint of an error needs it.
 func (a Advice) Inline() Advice { return Advice{text: a.line, line: a.line, commands: a.commands} }
 
 // MarshalText returns the result of String, so that advice is a string in JSON.
-func (a Advice) MarshalText() ([]byte, error) { return []byte(a.text), nil }
+func (a Advice) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
 // UnmarshalText restores the text only. Advice that was read from a file recommends no command.
 func (a *Advice) UnmarshalText(text []byte) error {

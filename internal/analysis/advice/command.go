@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ebb/internal/text/humanize"
+	"ebb/internal/text/prose"
 	"ebb/internal/text/shellword"
 	"ebb/pdclient/cluster"
 )
@@ -177,17 +178,20 @@ func (c Command) lacksTopology() bool {
 
 // String returns the command line, quoted for a POSIX shell. If the command needs a topology that this run
 // does not have, the line has a placeholder for the cluster, and is followed by where to run it.
-func (c Command) String() string {
+func (c Command) String() string { return c.Prose().String() }
+
+// Prose implements [prose.Source].
+func (c Command) Prose() prose.Text {
 	if c.ClusterArgs.IsKube {
 		return c.formatForKube()
 	}
 
 	if c.lacksTopology() {
 		c.ClusterArgs = AnyCluster
-		return c.String() + " (on the machine that has the topology)"
+		return prose.Format("%v (on the machine that has the topology)", c)
 	}
 
-	return c.format("ebb", string(c.Action), c.ClusterArgs.Words)
+	return prose.Command(c.format("ebb", string(c.Action), c.ClusterArgs.Words))
 }
 
 // format returns the words, followed by the arguments, targets and options of the command.
@@ -241,11 +245,8 @@ var (
 	Yes            = Option{prefix: "--yes"}
 )
 
-// The options with a placeholder for an ID.
-var (
-	SomeStore  = Option{prefix: "--store ID"}
-	ToNewStore = Option{prefix: "--to NEW"}
-)
+// ToNewStore has a placeholder for the ID of the target store.
+var ToNewStore = Option{prefix: "--to NEW"}
 
 // AcceptRisk returns the option that overrides the checks with the named risks.
 func AcceptRisk(risks ...string) Option {
@@ -305,7 +306,10 @@ func Rate(rate float64) Option {
 func OnlyRegion(id cluster.RegionID) Option { return Option{"--region ", id.String(), true} }
 
 // OnlyStore returns the option that limits orphans to the peers on one store.
-func OnlyStore(id cluster.StoreID) Option { return Option{"--store ", id.String(), true} }
+func OnlyStore(id cluster.StoreID) Option { return StoreNamed(id.String()) }
+
+// StoreNamed is like OnlyStore for an ID that the user has typed, or for a placeholder.
+func StoreNamed(id string) Option { return Option{"--store ", id, true} }
 
 // String returns the flag and its value, quoted for a POSIX shell.
 func (o Option) String() string {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/text/prose"
 	"ebb/internal/x/lists"
 )
 
@@ -39,17 +40,17 @@ func (c Command) IsAvailable() bool {
 }
 
 // formatForKube returns the command as a line of ebb kube run.
-func (c Command) formatForKube() string {
+func (c Command) formatForKube() prose.Text {
 	if !c.IsAvailable() {
-		return kubeSteps
+		return prose.Plain(kubeSteps)
 	}
 
 	// TiDB Operator owns the pods and their volumes.
 	c.Options = lists.Without(c.Options, func(o Option) bool { return slices.Contains([]Option{ThenPrune, CleanupLater, CleanupNever}, o) })
 
-	line := c.format(c.ClusterArgs.Words, string(c.Action))
+	line := prose.Command(c.format(c.ClusterArgs.Words, string(c.Action)))
 	if c.Action == CancelOffline { // ebb kube run checks this condition
-		return "if the spec keeps the pod: " + line
+		return prose.Format("if the spec keeps the pod: %v", line)
 	}
 
 	return line

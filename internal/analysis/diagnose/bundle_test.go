@@ -200,7 +200,7 @@ func TestNamesAreQuotedInCommands(t *testing.T) {
 	a.replication = new(cluster.ReplicationConfig)
 
 	got := a.deleteRuleCommand(placement.BlockedRegions{Rule: "a/../../../store/1"})
-	if want := "/config/rule/a/..%2F..%2F..%2Fstore%2F1"; !strings.Contains(got, want) {
+	if want := "/config/rule/a/..%2F..%2F..%2Fstore%2F1"; !strings.Contains(got.String(), want) {
 		t.Errorf("got %s, want the path %s", got, want)
 	}
 }

@@ -221,7 +221,7 @@ func (a *analyzer) adviseAfterRecovery(early cluster.EarlyTombstone) advice.Advi
 	case a.Restored:
 		resume = a.command(advice.PDResume).Advice()
 	case a.schedule.ReplicaScheduleLimit == 0:
-		resume = advice.Text(a.pdctl("config set replica-schedule-limit 64"))
+		resume = a.pdctl("config set replica-schedule-limit 64")
 	}
 
 	return advice.New("keep its host powered off. PD adds no voters and removes no replicas while %s. First: %v; "+
@@ -276,7 +276,7 @@ func (a *analyzer) adviseOnDisk(f *findingBuilder, s *cluster.Store) {
 	}
 
 	if s.LeaderCount == 0 || bound == nil || bound.Count > 0 || !a.wasRead(FieldRegionGaps) {
-		f.withAdviceText("check the disk of " + s.String())
+		f.withAdvicef("check the disk of %s", s)
 		return
 	}
 
@@ -469,7 +469,7 @@ func checkPartitionedStores(a *analyzer) {
 	a.reportStores(problem, cut, a.describeHeartbeat,
 		"%s {sends|send} heartbeats to PD, but the other stores cannot reach {it: its|them: their} replicas cannot vote").
 		withEvidence("network_slow_score between it and most other stores is 100").
-		withAdviceText(cut.format("check the network between %s and the other TiKV stores")).
+		withAdvicef("%s", cut.format("check the network between %s and the other TiKV stores")).
 		withDanger("until then, stopping another store can make Regions unavailable")
 
 	a.reportPendingPeers()

@@ -3,13 +3,11 @@ package diagnose
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/text/humanize"
 	"ebb/internal/text/shellword"
-	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -115,9 +113,9 @@ func (f *findingBuilder) withSufficientAdvice(way advice.Advice) *findingBuilder
 	return f.withAdvice(way)
 }
 
-// withAdviceText is withAdvice for remediations that contain no ebb command.
-func (f *findingBuilder) withAdviceText(ways ...string) *findingBuilder {
-	return f.withAdvice(lists.Map(ways, advice.Text)...)
+// withAdvicef is withAdvice for one remediation, which is formatted as by [advice.New].
+func (f *findingBuilder) withAdvicef(format string, args ...any) *findingBuilder {
+	return f.withAdvice(advice.New(format, args...))
 }
 
 // withVariant identifies the danger, for a cause that can report several.
@@ -134,13 +132,13 @@ func (f *findingBuilder) speedOnly() *findingBuilder {
 
 // withDanger describes the side effects of the remediations.
 func (f *findingBuilder) withDanger(danger string) *findingBuilder {
-	f.Danger = danger
+	f.Danger = advice.Text(danger)
 	return f
 }
 
 // addDanger is like withDanger, but keeps an earlier description.
-func (f *findingBuilder) addDanger(danger string) {
-	f.Danger = strings.TrimPrefix(f.Danger+"; "+danger, "; ")
+func (f *findingBuilder) addDanger(format string, args ...any) {
+	f.Danger = advice.Join(advice.AppendNew(nil, f.Danger, advice.New(format, args...)), "; ")
 }
 
 // regions returns "1 Region" or "2 Regions".
@@ -216,13 +214,11 @@ func (a *analyzer) command(action advice.Action, stores ...*cluster.Store) advic
 func (a *analyzer) clusterArgs() advice.ClusterArgs { return cmp.Or(a.ClusterArgs, advice.AnyCluster) }
 
 // pdctl returns a pd-ctl command line.
-func (a *analyzer) pdctl(format string, args ...any) string {
-	return shellword.Join("pd-ctl", "-u", cmp.Or(a.LeaderURL(), "PD")) + a.Certificates + " " +
-		fmt.Sprintf(format, args...)
+func (a *analyzer) pdctl(format string, args ...any) advice.Advice {
+	return advice.Run(shellword.Join("pd-ctl", "-u", cmp.Or(a.LeaderURL(), "PD")) + a.Certificates + " " + fmt.Sprintf(format, args...))
 }
 
 // curl returns a curl command line for a PD API that pd-ctl does not cover.
-func (a *analyzer) curl(method, path string) string {
-	return "curl" + a.Certificates + " -X " + method + " " +
-		shellword.Quote(cmp.Or(a.LeaderURL(), "PD")+"/pd/api/v1/"+path)
+func (a *analyzer) curl(method, path string) advice.Advice {
+	return advice.Run("curl" + a.Certificates + " -X " + method + " " + shellword.Quote(cmp.Or(a.LeaderURL(), "PD")+"/pd/api/v1/"+path))
 }

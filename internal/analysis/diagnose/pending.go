@@ -2,7 +2,6 @@ package diagnose
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -139,8 +138,8 @@ func (a *analyzer) reportPendingPeers() {
 			withVariant("pending-peers").
 			withEvidence("Region %s: pending for at least %s, while the store reported no snapshot", some, pendingWindow).
 			withEvidence("possible cause: if PD once had no record of the store, the other TiKVs ignore it until they restart").
-			withAdviceText(fmt.Sprintf("search the TiKV logs for StoreTombstone(%d), first on %s. Restart each TiKV that has logged it, "+
-				"one at a time; if none has, check the disk and network of store %[1]d", s.ID, cluster.StoresText(leaders))).
+			withAdvicef("search the TiKV logs for StoreTombstone(%d), first on %s. Restart each TiKV that has logged it, "+
+				"one at a time; if none has, check the disk and network of store %[1]d", s.ID, cluster.StoresText(leaders)).
 			withAdvice(advice.New("remove the store: %v", a.recommend(advice.ScaleIn, storeList{s}))).
 			withDanger("a Region with a pending voter can be unavailable while another of its stores restarts")
 

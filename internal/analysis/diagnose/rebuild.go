@@ -49,7 +49,7 @@ func (a *analyzer) adviseOnOldCopies(f *findingBuilder, full storeList, blocked 
 		blocksRepair := slices.Contains(blocked, old.ID)
 
 		if isRepaired || blocksRepair && a.isEveryRegionAvailable() {
-			f.withAdviceText(advice.DeleteOldCopy(old.ID, host, dirs))
+			f.withAdvice(advice.DeleteOldCopy(old.ID, host, dirs))
 		}
 
 		if !isRepaired {

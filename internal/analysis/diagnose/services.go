@@ -23,7 +23,7 @@ func checkServices(a *analyzer) {
 func checkSchedulingServers(a *analyzer) {
 	for _, o := range a.findOutages(machine.Scheduling) {
 		a.reportStopped(o.Summary, "").withOutage(o).
-			withAdviceText("let PD schedule: " + a.pdctl("config set enable-scheduling-fallback true"))
+			withAdvicef("let PD schedule: %v", a.pdctl("config set enable-scheduling-fallback true"))
 	}
 }
 

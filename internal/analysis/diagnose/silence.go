@@ -118,7 +118,7 @@ func checkUnconfirmedStores(a *analyzer) {
 		f.withAdvice(advice.New("check the PD members and their disks: %v. If the heartbeats are still missing "+
 			"in a minute, %s", health, network))
 	case result == finding.Problem:
-		f.withAdviceText(network)
+		f.withAdvicef("%s", network)
 	default:
 		f.withAdvice(advice.New("%s, and check PD: %v", network, health))
 	}

@@ -146,7 +146,7 @@ func checkStall(a *analyzer) {
 	case a.remaining == 0:
 		a.report(problem, "no Region is left, but PD has not set Tombstone").
 			withEvidence("PD reports state Offline and region_count 0").
-			withAdviceText(searchPDLog)
+			withAdvicef(searchPDLog)
 
 	default:
 		a.reportNoOperator()
@@ -193,10 +193,10 @@ func (a *analyzer) reportSlowOperators(all []Wait) {
 
 	case first.Data:
 		report("{is|are} waiting for data on %[2]s").
-			withAdviceText("check the disk and network of " + store.String())
+			withAdvicef("check the disk and network of %s", store)
 	case len(all) <= maxListed: // a few slow operators point to the Regions, many to the store
 		report("{is|are} led by %[2]s").
-			withAdviceText(searchLogsAdvice(some) + ": a Region may have lost its majority")
+			withAdvicef("%s: a Region may have lost its majority", searchLogsAdvice(some))
 	case 2*len(waits) < len(all):
 		report("{is|are} led by %[2]s, and others by other stores").
 			withAdvice(a.recommendRestart(
@@ -227,7 +227,7 @@ func (a *analyzer) reportNoOperator() {
 
 	switch {
 	case justMoved:
-		f.withAdviceText("wait a minute: a Region was moved manually, which makes PD resume scheduling")
+		f.withAdvicef("wait a minute: a Region was moved manually, which makes PD resume scheduling")
 	case len(a.unblockingMoves()) > 0:
 		free := a.blocked.withReason(placement.Waiting)
 		f.Blocked = free.countRegions().Count
@@ -252,14 +252,14 @@ func (a *analyzer) adviseLastResort(f *findingBuilder, groups blockedList) {
 
 	switch {
 	case len(groups) == 0:
-		f.withAdviceText(searchPDLog)
+		f.withAdvicef(searchPDLog)
 	case a.ownLimit != nil:
-		f.withAdvice(a.ownLimit.Remediation).withDanger(a.ownLimit.Danger)
+		f.withAdvice(a.ownLimit.Remediation).addDanger("%v", a.ownLimit.Danger)
 	case leaderless || groups.withReason(placement.Waiting) == nil ||
 		!a.wasRead(FieldRegions, fieldOperators):
-		f.withAdviceText(searchLogsAdvice(groups.countRegions()))
+		f.withAdvicef("%s", searchLogsAdvice(groups.countRegions()))
 	default:
-		f.withAdviceText("change the PD leader: " + a.pdctl("member leader resign")).
+		f.withAdvicef("change the PD leader: %v", a.pdctl("member leader resign")).
 			withDanger("PD does not schedule for up to 5 minutes after a leader change")
 	}
 }

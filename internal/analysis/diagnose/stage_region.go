@@ -143,7 +143,7 @@ func checkUnavailableRegions(a *analyzer) {
 	})
 
 	if minority.Count == 0 && slices.ContainsFunc(failed, a.hasJustFailed) {
-		f.withAdviceText("retry in a minute: the other replicas may still be electing a leader")
+		f.withAdvicef("retry in a minute: the other replicas may still be electing a leader")
 	}
 
 	f.withStores(failed, a.describeHeartbeat).
@@ -158,10 +158,10 @@ func checkUnavailableRegions(a *analyzer) {
 
 	switch {
 	case failed == nil && minority.Count == 0 && a.isPDStarting():
-		f.withAdviceText("retry in a minute: PD has just started, and may not have received all heartbeats; " +
-			"if the problem remains, " + searchLogsAdvice(both))
+		f.withAdvicef("retry in a minute: PD has just started, and may not have received all heartbeats; "+
+			"if the problem remains, %s", searchLogsAdvice(both))
 	case failed == nil:
-		f.withAdviceText(searchLogsAdvice(both))
+		f.withAdvicef("%s", searchLogsAdvice(both))
 	case len(a.filterByCondition(cluster.Dead, failed)) == len(failed): // a running store still has its data
 		f.withAdvice(a.recommendRecovery(failed))
 	}
@@ -233,7 +233,7 @@ func checkOrphanPeers(a *analyzer) {
 			", and Regions have peers on a store that PD does not know"
 
 		f.withEvidence("queries on the Regions that the store leads are blocked until it registers again").
-			withAdviceText("restart " + n.Address + " so that it registers with PD again: " + n.Restart).
+			withAdvicef("restart %s so that it registers with PD again: %s", n.Address, n.Restart).
 			withDanger("do not remove these peers: the store may hold the newest data")
 	}
 }
@@ -252,12 +252,12 @@ func checkStuckChanges(a *analyzer) {
 		f = a.reportRegions(problem, a.HalfDone,
 			"%s {is|are} stuck in a membership change").
 			withVariant("half-done").
-			withAdviceText(searchLogsAdvice(a.HalfDone))
+			withAdvicef("%s", searchLogsAdvice(a.HalfDone))
 
 	case a.TimedOut.Count > 1:
 		f = a.reportRegions(warning, a.TimedOut, timedOut).
 			withVariant("timed-out").
-			withAdviceText("check the disk and network of the target stores")
+			withAdvicef("check the disk and network of the target stores")
 	default: // a single timeout is normal
 		f = a.reportRegions(note, a.TimedOut, timedOut).
 			withBlocked(0)
@@ -292,7 +292,7 @@ func checkUnderReplicated(a *analyzer) {
 		a.explainNoTarget(f, blockedList{h}, f.Summary+" have no target store: ")
 	case h.Reason == placement.NoLeader, h.Reason == placement.NoMajority:
 		f.Summary += ", and no leader to add them"
-		f.withAdviceText(searchLogsAdvice(h.Regions))
+		f.withAdvicef("%s", searchLogsAdvice(h.Regions))
 	case a.isOperatorActive(addsReplica):
 		f.Result = note
 		f.Summary += "; PD is adding them"

@@ -72,7 +72,7 @@ func (a *analyzer) reportStopped(reason, effect string) *findingBuilder {
 // adviseSetting adds the current value of a PD setting and the command that changes it to better.
 func (a *analyzer) adviseSetting(f *findingBuilder, name string, value, better any) *findingBuilder {
 	return f.withEvidence("config/schedule: %s is %v", name, value).
-		withAdviceText(a.pdctl("config set %s %v", name, better))
+		withAdvice(a.pdctl("config set %s %v", name, better))
 }
 
 // checkUnsafeRecovery reports a running unsafe recovery, which stops all schedulers and checkers (6.1 and
@@ -83,19 +83,19 @@ func checkUnsafeRecovery(a *analyzer) {
 		return
 	}
 
-	next := "wait for the recovery to finish: " + a.pdctl("unsafe remove-failed-stores show")
+	next := advice.New("wait for the recovery to finish: %v", a.pdctl("unsafe remove-failed-stores show"))
 
 	if len(a.Recovered) > 0 {
-		next = "keep the hosts of " + cluster.StoresText(a.Recovered) + " powered off, and " + next
+		next = advice.New("keep the hosts of %s powered off, and %v", cluster.StoresText(a.Recovered), next)
 
 		if awaited := a.all.filter(a.isSilent).without(a.stores(a.Recovered...)); awaited != nil {
-			next = "start " + awaited.String() + ", which the recovery is waiting for; " + next
+			next = advice.New("start %s, which the recovery is waiting for; %v", awaited, next)
 		}
 	}
 
 	f := a.reportStopped("an unsafe recovery is running: "+a.UnsafeRecovery, "").
 		withEvidence("admin/unsafe/remove-failed-stores/show; PD does not schedule until the recovery ends").
-		withAdviceText(next).
+		withAdvice(next).
 		withDanger("if a removed store restarts, its Regions can have two leaders")
 
 	f.Stores = a.Recovered
@@ -144,7 +144,7 @@ func checkPausedCheckers(a *analyzer) {
 
 		f.withVariant(name).
 			withEvidence("checker/%s: paused is true", name).
-			withAdviceText(a.curl("POST", "checker/"+name) + ` -d '{"delay":0}'`).
+			withAdvicef(`%v -d '{"delay":0}'`, a.curl("POST", "checker/"+name)).
 			withDanger("PD resumes repairing Regions; first find out why the checker was paused")
 	}
 }
@@ -225,7 +225,7 @@ func checkScheduleDenied(a *analyzer) {
 	remove := a.curl("DELETE", "config/region-label/rule/"+url.PathEscape(a.DenyRules[0]))
 
 	f.withEvidence("config/region-label/rules: %s", a.DenyRules[0]).
-		withAdviceText("wait for the backup or import to finish",
-			"if a failed tool left the rule behind: "+remove).
+		withAdvice(advice.Text("wait for the backup or import to finish"),
+			advice.New("if a failed tool left the rule behind: %v", remove)).
 		withDanger("an import that is still running slows down or fails")
 }

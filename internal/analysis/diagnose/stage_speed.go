@@ -118,7 +118,7 @@ func checkAddPeerLimit(a *analyzer) {
 		f.Variant, f.SpeedOnly = "near-zero", false
 	}
 
-	raise := func(stores storeList, rate float64) string {
+	raise := func(stores storeList, rate float64) advice.Advice {
 		return a.setLimitCommand(stores.filter(func(s *cluster.Store) bool {
 			return a.Limits[s.ID].AddPeer > 0 && a.Limits[s.ID].AddPeer < rate
 		}), rate, cluster.AddPeer)
@@ -126,13 +126,13 @@ func checkAddPeerLimit(a *analyzer) {
 
 	switch {
 	case crawls && limit < usual:
-		f.withAdviceText(raise(a.staying.withEngine(first.Engine()), usual))
+		f.withAdvice(raise(a.staying.withEngine(first.Engine()), usual))
 	case a.isBelowStoreLimits() && len(a.Schedules) == 0: // a cap slows the last minute too
 		f.Summary += "; the actual rate is lower, so the target stores are the bottleneck"
-		f.withAdviceText("check the disk, CPU and network of " + stores.String())
+		f.withAdvicef("check the disk, CPU and network of %s", stores)
 	case a.Tuned, a.movement.State == movement.Drained:
 	case !a.release.HasLimitTTL() || !a.HasWriteLatency(): // ebb tune does not change the limits in these cases
-		f.withAdviceText(raise(stores, 2*limit)).
+		f.withAdvice(raise(stores, 2*limit)).
 			withDanger(fmt.Sprintf("%s; the limit stays until you restore it to %.0f",
 				moreLoad, limit))
 
@@ -143,13 +143,12 @@ func checkAddPeerLimit(a *analyzer) {
 }
 
 // setLimitCommand returns a single shell command that sets the limit of all the stores.
-func (a *analyzer) setLimitCommand(stores storeList, rate float64, kind cluster.LimitType) string {
+func (a *analyzer) setLimitCommand(stores storeList, rate float64, kind cluster.LimitType) advice.Advice {
 	if len(stores) == 1 {
 		return a.pdctl("store limit %d %.0f %s", stores[0].ID, rate, kind)
 	}
 
-	return "for id in " + humanize.Join(stores.ids(), " ") + "; do " +
-		a.pdctl("store limit $id %.0f %s; done", rate, kind)
+	return advice.New("for id in %s; do %v", humanize.Join(stores.ids(), " "), a.pdctl("store limit $id %.0f %s; done", rate, kind))
 }
 
 // checkRemovePeerLimit reports leaving stores whose remove-peer limit is the bottleneck.
@@ -166,7 +165,7 @@ func checkRemovePeerLimit(a *analyzer) {
 		a.Limits[cmp.Or(slowest.Stores...)].RemovePeer).
 		speedOnly().
 		withEvidence("stores/limit: this happens when the limit is set for all stores (pd#7091)").
-		withAdviceText(a.setLimitCommand(low, cluster.LimitUnlimited, cluster.RemovePeer))
+		withAdvice(a.setLimitCommand(low, cluster.LimitUnlimited, cluster.RemovePeer))
 }
 
 // checkSurplusPeers reports a remaining store whose remove-peer limit is the bottleneck, because it holds
@@ -196,13 +195,16 @@ func checkSurplusPeers(a *analyzer) {
 	}
 
 	rate := max(2*limit.RemovePeer, limit.AddPeer, cluster.DefaultStoreLimit(cluster.TiKV).RemovePeer)
-	f.withAdviceText(a.setLimitCommand(stores, rate, cluster.RemovePeer)).
+	f.withAdvice(a.setLimitCommand(stores, rate, cluster.RemovePeer)).
 		withDanger(fmt.Sprintf("the limit stays until you restore it to %g", limit.RemovePeer))
 }
 
 // checkOldDefaults reports old default settings retained by a cluster upgraded from before 5.3.
 func checkOldDefaults(a *analyzer) {
-	var commands, facts []string
+	var (
+		commands []advice.Advice
+		facts    []string
+	)
 
 	old := func(is bool, setting string, value any, usual string) {
 		if is {
@@ -224,7 +226,7 @@ func checkOldDefaults(a *analyzer) {
 	if facts != nil && a.remaining > 0 {
 		f := a.report(warning, "settings from before PD 5.3 slow down the scale-in").
 			speedOnly().
-			withAdviceText(strings.Join(commands, "; ")).
+			withAdvice(advice.Join(commands, "; ")).
 			withDanger(moreLoad)
 
 		f.Evidence = facts
@@ -236,7 +238,7 @@ func checkOldDefaults(a *analyzer) {
 func checkBigRegions(a *analyzer) {
 	a.reportRegions(warning, a.Big, "%s {is|are} much larger than usual: 1 GiB or more").
 		speedOnly().
-		withAdviceText("split the Region first: " + a.pdctl("operator add split-region %d --policy=scan",
+		withAdvicef("split the Region first: %v", a.pdctl("operator add split-region %d --policy=scan",
 			cmp.Or(a.Big.Examples...))).
 		withDanger("TiKV scans the whole Region to find the split key")
 }
@@ -247,7 +249,7 @@ func checkDownPeers(a *analyzer) {
 	if waiting := a.blocked.countRegions(placement.OtherPeer); waiting.Count > 0 {
 		f := a.reportRegions(warning, waiting,
 			"%s {is|are} waiting for another replica that PD considers down or lagging").
-			withAdviceText("if the same Regions are still waiting in five minutes, " + searchLogsAdvice(waiting))
+			withAdvicef("if the same Regions are still waiting in five minutes, %s", searchLogsAdvice(waiting))
 
 		for _, h := range a.blocked {
 			f.awaited = lists.AppendNew(f.awaited, a.stores(h.Awaited...)...)
@@ -293,7 +295,7 @@ func checkPDRestarted(a *analyzer) {
 		humanize.FormatDuration(max(a.ReadAt.Sub(a.PDStarted), 0))).
 		speedOnly().
 		withEvidence("status: start_timestamp %s", a.PDStarted.UTC().Format("15:04:05Z")).
-		withAdviceText("wait, then check again")
+		withAdvicef("wait, then check again")
 
 	if a.stalled {
 		f.Blocked = a.remaining

@@ -201,7 +201,7 @@ func checkTooFewStores(a *analyzer) {
 		f := a.reportRegions(undecided, some.countRegions(),
 			"%s could get stuck, depending on which replicas PD moves first").
 			withVariant("may-get-stuck").
-			withAdviceText(a.addTargetAdvice(some[0], 1, true))
+			withAdvicef("%s", a.addTargetAdvice(some[0], 1, true))
 		a.predictScaleOutError(f)
 	}
 }
@@ -261,7 +261,7 @@ func (a *analyzer) checkCapacity() {
 	a.predictScaleOutError(f)
 
 	f.Risk = risk
-	f.withAdviceText(a.addTargetAdvice(o.Blocked[0], more, true), "free space on "+stores.String()).
+	f.withAdvice(advice.Text(a.addTargetAdvice(o.Blocked[0], more, true)), advice.Text("free space on "+stores.String())).
 		withAdvice(a.cancelScaleInAdvice())
 
 	if o.EnoughSpace == cluster.No {
@@ -282,7 +282,7 @@ func checkEvictLeader(a *analyzer) {
 	}); gone != nil {
 		a.report(note, "evict-leader is still set for removed stores: %s", cluster.IDList(gone)).
 			withEvidence(list, cluster.IDList(gone)).
-			withAdviceText(a.pdctl("scheduler remove evict-leader-scheduler-%d", gone[0]))
+			withAdvice(a.pdctl("scheduler remove evict-leader-scheduler-%d", gone[0]))
 	}
 
 	evicted := a.filterByCondition(cluster.Evicted, a.filterByAbility(cluster.Vote, a.staying.withEngine(cluster.TiKV))).ids()
@@ -296,9 +296,9 @@ func checkEvictLeader(a *analyzer) {
 	switch len(evicted) {
 	case 0:
 		with, danger = "because of the placement rules", ""
-		remedy = "add a TiKV store with the labels that the rules require for leaders, or change the policy"
+		remedy = advice.Text("add a TiKV store with the labels that the rules require for leaders, or change the policy")
 	case 1:
-		remedy += "-" + evicted[0].String()
+		remedy = a.pdctl("scheduler remove evict-leader-scheduler-%d", evicted[0])
 	}
 
 	const unsure = "%s could get stuck: PD may choose a store that cannot lead {it|them}, %s"
@@ -320,11 +320,11 @@ func checkEvictLeader(a *analyzer) {
 		f = a.reportRegions(problem, some, unsure, with).withVariant("may-get-stuck")
 	default:
 		f = a.report(note, "evict-leader keeps leaders off %s", cluster.StoresText(evicted))
-		remedy = "if no store is being restarted: " + remedy
+		remedy = advice.New("if no store is being restarted: %v", remedy)
 	}
 
 	f.Stores = evicted
 	f.withEvidence(list, cmp.Or(cluster.IDList(evicted), "none")).
-		withAdviceText(remedy).
+		withAdvice(remedy).
 		withDanger(danger)
 }

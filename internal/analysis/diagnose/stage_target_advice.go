@@ -59,7 +59,7 @@ func (a *analyzer) explainCauseOfNoTarget(f *findingBuilder, groups blockedList,
 
 		f.withStores(stores, fact).
 			withAdvice(remedies...).
-			withAdviceText(a.addTargetAdvice(h, 1, h.Reason == placement.TargetBusy))
+			withAdvicef("%s", a.addTargetAdvice(h, 1, h.Reason == placement.TargetBusy))
 	}
 
 	rebuild := a.findAwaitedRebuild(h)
@@ -71,13 +71,13 @@ func (a *analyzer) explainCauseOfNoTarget(f *findingBuilder, groups blockedList,
 	case a.Tables[tableOf(h)].Gone:
 		f.Summary = cannot + "TiDB has dropped " + a.tableName(h) + ", but its placement rule remains"
 
-		f.withAdviceText("wait for TiDB's GC", a.deleteRuleCommand(h)).
+		f.withAdvice(advice.Text("wait for TiDB's GC"), a.deleteRuleCommand(h)).
 			withDanger("if you delete the rule, RECOVER TABLE or FLASHBACK restores the table without it")
 	case cause == unmatchedRuleCause:
 		f.Summary = cannot + a.explainUnmatchedRule(f, h)
 	case cause == "dead-store":
 		explainUnhealthy("{sends|send} no heartbeats", a.describeHeartbeat, a.recoveryAdvice(stores)...)
-		f.withAdviceText(a.waitForDownAdvice(h))
+		f.withAdvicef("%s", a.waitForDownAdvice(h))
 	case cause == "low-space":
 		explainUnhealthy("{is|are} low on space", describeSpace, advice.Text("free space on "+stores.String()))
 		a.adviseOnOldCopies(f, stores, f.Concerns)
@@ -109,8 +109,8 @@ func (a *analyzer) predictScaleOutError(f *findingBuilder) {
 
 	a.hasPredictedScaleOutError = true
 
-	f.addDanger(fmt.Sprintf(`while %s is unreachable, tiup cluster scale-out adds a store, but ends with "init config failed". `+
-		"Do not repeat it; verify that the new store is Up: %v", cluster.HostOf(dead[0].Address), a.command(advice.Display)))
+	f.addDanger(`while %s is unreachable, tiup cluster scale-out adds a store, but ends with "init config failed". `+
+		"Do not repeat it; verify that the new store is Up: %v", cluster.HostOf(dead[0].Address), a.command(advice.Display))
 }
 
 // waitForDownAdvice recommends waiting for max-store-down-time if PD would then select other stores.
@@ -145,7 +145,7 @@ func (a *analyzer) explainShortage(f *findingBuilder, groups blockedList) string
 	f.withAdvice(a.recoveryAdvice(a.staying.withEngine(engine).filter(a.isSilent))...).
 		withAdvice(a.keepStoreAdvice(h, n)...)
 
-	f.withAdviceText(a.addTargetAdvice(h, 1, false) + humanize.PluralWord(n, "", " (each new store counts as one)"))
+	f.withAdvicef("%s%s", a.addTargetAdvice(h, 1, false), humanize.PluralWord(n, "", " (each new store counts as one)"))
 
 	if a.causeOf(h) == "concurrent-scale-in" {
 		leaving := len(a.all.withEngine(engine).without(a.staying).without(a.all.filter((*cluster.Store).Gone)))
@@ -156,7 +156,7 @@ func (a *analyzer) explainShortage(f *findingBuilder, groups blockedList) string
 	}
 
 	if a.ruleFor(h).Name() == defaultRule { // other rules have their own replica count
-		f.withAdviceText(a.fewerReplicasAdvice(n))
+		f.withAdvice(a.fewerReplicasAdvice(n))
 	}
 
 	return a.describeMissing(groups)
@@ -188,14 +188,14 @@ func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
 
 	switch {
 	case h.Filter == placement.SpecialUse.String() && stores != nil:
-		f.withAdviceText(add, a.pdctl("store label %d specialUse none", stores[0].ID)).
+		f.withAdvice(advice.Text(add), a.pdctl("store label %d specialUse none", stores[0].ID)).
 			withDanger("the label reserves the store for another purpose")
 
 		return stores.String() + humanize.Inflect(len(stores),
 			" {is|are} reserved by the label specialUse")
 
 	case h.Filter != placement.Isolation.String():
-		f.withAdviceText(add, "change the placement policy or the rule").
+		f.withAdvice(advice.Text(add), advice.Text("change the placement policy or the rule")).
 			withDanger("a different policy can place data where it was not allowed before")
 
 		if table := tableOf(h); table.ID != 0 && a.Tables[table].Name == "" {
@@ -204,14 +204,14 @@ func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
 				server = fmt.Sprint("TiDB of keyspace ", table.Keyspace.ID)
 			}
 
-			f.withAdviceText(fmt.Sprintf("if no %s finds /db-table/%d on its status port, the table was dropped: %s",
-				server, table.ID, a.deleteRuleCommand(h)))
+			f.withAdvicef("if no %s finds /db-table/%d on its status port, the table was dropped: %s",
+				server, table.ID, a.deleteRuleCommand(h))
 		}
 
 		return "no other store has the labels that rule " + a.ruleName(h) + " requires"
 
 	case rule.Count == 1:
-		f.withAdviceText(a.clearIsolationAdvice(rule))
+		f.withAdvice(a.clearIsolationAdvice(rule))
 
 		return "PD " + a.PDVersion +
 			" does not move the only replica of a Region while isolation-level is set"
@@ -224,7 +224,7 @@ func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
 		add = addStoresAdvice(1, a.engineFor(h)) + " in another " + level
 	}
 
-	f.withAdviceText(add, "clear isolation-level: "+a.clearIsolationAdvice(rule)).
+	f.withAdvice(advice.Text(add), advice.New("clear isolation-level: %v", a.clearIsolationAdvice(rule))).
 		withDanger("without isolation-level, PD can put two replicas of a Region in one " + level)
 
 	return fmt.Sprintf("isolation-level %s allows one replica per %[1]s, and no other %[1]s is available",
@@ -233,14 +233,14 @@ func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
 
 // clearIsolationAdvice returns how to clear a rule's isolation level. PD propagates the setting to its
 // default rule since 6.5.6, 7.1.2 and 7.4. Other rules must be edited individually.
-func (a *analyzer) clearIsolationAdvice(rule *cluster.Rule) string {
+func (a *analyzer) clearIsolationAdvice(rule *cluster.Rule) advice.Advice {
 	carries := a.release.Since("6.5.6", "7.1.2", "7.4")
 
 	if rule.Name() == defaultRule && (carries || !a.replication.EnablePlacementRules) {
-		return a.curl("POST", "config") + ` -d '{"isolation-level":""}'`
+		return advice.New(`%v -d '{"isolation-level":""}'`, a.curl("POST", "config"))
 	}
 
-	return fmt.Sprintf("export the rules with %[2]s load, remove isolation_level from rule %[1]s in rules.json, then: %[2]s save",
+	return advice.New("export the rules with %[2]s load, remove isolation_level from rule %[1]s in rules.json, then: %[2]s save",
 		rule.Name(), a.pdctl("config placement-rules"))
 }
 
@@ -298,7 +298,7 @@ func (a *analyzer) tableName(h placement.BlockedRegions) string {
 }
 
 // deleteRuleCommand returns the command that deletes the blocking rule, and for a table or partition all its rules.
-func (a *analyzer) deleteRuleCommand(h placement.BlockedRegions) string {
+func (a *analyzer) deleteRuleCommand(h placement.BlockedRegions) advice.Advice {
 	if group := fmt.Sprint("TiDB_DDL_", tableOf(h).ID); a.ruleFor(h).GroupID == group { // the group belongs to this table alone
 		return a.curl("DELETE", "config/placement-rule/"+group)
 	}
@@ -355,7 +355,7 @@ func (a *analyzer) explainTiFlashReplicas(f *findingBuilder, groups blockedList)
 			"FROM information_schema.tiflash_replica WHERE replica_count > ", places)
 	}
 
-	f.withAdviceText(sql, a.addTargetAdvice(h, mostMissing(groups), false)).
+	f.withAdvice(advice.Run(sql), advice.Text(a.addTargetAdvice(h, mostMissing(groups), false))).
 		withDanger("the table has fewer TiFlash replicas; with 0, all queries go to TiKV")
 
 	if len(rules) > 1 {
@@ -437,14 +437,14 @@ func (a *analyzer) addTargetAdvice(h placement.BlockedRegions, n int, near bool)
 	return text
 }
 
-// fewerReplicasAdvice recommends lowering max-replicas by missing. It returns "" unless the result is at
+// fewerReplicasAdvice recommends lowering max-replicas by missing. It is zero unless the result is at
 // least 3 and odd, since an even count adds no fault tolerance.
-func (a *analyzer) fewerReplicasAdvice(missing int) string {
+func (a *analyzer) fewerReplicasAdvice(missing int) advice.Advice {
 	if n := a.replication.MaxReplicas - missing; n >= 3 && n%2 == 1 {
-		return "reduce the replica count of all data: " + a.pdctl("config set max-replicas %d", n)
+		return advice.New("reduce the replica count of all data: %v", a.pdctl("config set max-replicas %d", n))
 	}
 
-	return ""
+	return advice.Advice{}
 }
 
 // keepStoreAdvice recommends keeping a leaving store as a target for the others. The candidates are the

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -98,8 +99,9 @@ func checkWrongEngineReplicas(a *analyzer) {
 		return
 	}
 
-	f.withAdviceText(humanize.Inflect(len(stores), "wait until PD has moved the replicas to TiKV: "+
-		"no placement rule accepts the {store|stores} now. Do not stop a TiKV store until then"))
+	f.withAdvicef("%s",
+		humanize.Inflect(len(stores), "wait until PD has moved the replicas to TiKV: "+
+			"no placement rule accepts the {store|stores} now. Do not stop a TiKV store until then"))
 }
 
 func describeEngine(s *cluster.Store) string {
@@ -172,7 +174,7 @@ func (a *analyzer) wronglyAcceptedStores() storeList {
 func (a *analyzer) adviseExclusion(f *findingBuilder) {
 	if !a.replication.EnablePlacementRules {
 		f.withEvidence("config/replicate: enable-placement-rules is false").
-			withAdviceText("enable placement rules: " + a.pdctl("config placement-rules enable"))
+			withAdvicef("enable placement rules: %v", a.pdctl("config placement-rules enable"))
 
 		return
 	}
@@ -197,11 +199,11 @@ func (a *analyzer) adviseExclusion(f *findingBuilder) {
 	if stores.filter(isNeeded) == nil {
 		command := a.pdctl("store label %d exclusive no-data", stores[0].ID)
 		if len(stores) > 1 {
-			command = fmt.Sprintf("for id in %s; do %s; done",
+			command = advice.New("for id in %s; do %s; done",
 				strings.Join(lists.Map(stores.ids(), cluster.StoreID.String), " "), a.pdctl("store label $id exclusive no-data"))
 		}
 
-		f.withAdviceText(humanize.Inflect(len(stores), "exclude the {store|stores} from all rules: ") + command)
+		f.withAdvicef("%s%v", humanize.Inflect(len(stores), "exclude the {store|stores} from all rules: "), command)
 	}
 
 	var engines []string
@@ -214,9 +216,8 @@ func (a *analyzer) adviseExclusion(f *findingBuilder) {
 		which += " and " + humanize.Plural(len(rules)-1, "other rule")
 	}
 
-	f.withAdviceText(fmt.Sprintf(
-		"export the rules with %[1]s load, add the constraint engine notIn %[2]s to %[3]s in rules.json, then: %[1]s save",
-		a.pdctl("config placement-rules"), strings.Join(engines, "|"), which))
+	f.withAdvicef("export the rules with %[1]s load, add the constraint engine notIn %[2]s to %[3]s in rules.json, then: %[1]s save",
+		a.pdctl("config placement-rules"), strings.Join(engines, "|"), which)
 
 	if strings.HasPrefix(rules[0].GroupID, tidbGroupPrefix) {
 		f.withDanger("TiDB overwrites an edited rule when its placement policy changes")

@@ -79,19 +79,18 @@ func (a *analyzer) explainUnmatchedRule(f *findingBuilder, h placement.BlockedRe
 	}
 
 	if labels != nil {
-		f.withAdviceText("restore the label on the store that had it: " +
-			a.pdctl("store label STORE_ID %s", shellword.Join(labels...)))
+		f.withAdvicef("restore the label on the store that had it: %v", a.pdctl("store label STORE_ID %s", shellword.Join(labels...)))
 	} else {
-		f.withAdviceText("add a store that the rule accepts")
+		f.withAdvicef("add a store that the rule accepts")
 	}
 
 	switch {
 	case tableOf(h).ID != 0:
-		f.withAdviceText("change the placement policy of " + a.tableName(h))
+		f.withAdvicef("change the placement policy of %s", a.tableName(h))
 	case rule.Role == cluster.RoleLearner, a.votersWithout(rule.Name()) > 0:
-		f.withAdviceText("delete the rule: " + a.deleteRuleCommand(h))
+		f.withAdvicef("delete the rule: %s", a.deleteRuleCommand(h))
 	default:
-		f.withAdviceText("change the label constraints of the rule")
+		f.withAdvicef("change the label constraints of the rule")
 	}
 
 	f.withDanger("PD moves or removes replicas to follow the new labels and rules")
@@ -126,8 +125,8 @@ func checkUnusedStores(a *analyzer) {
 			return "has no label " + findMissingLabel(s, targets, keys)
 		}, "%s will receive no Regions: {it lacks|they lack} a location label, so PD prefers %s", targets).
 			speedOnly().
-			withAdviceText(humanize.Inflect(len(unlabeled), "set the label{| of each store}: ") +
-				a.pdctl("store label %d %s VALUE", unlabeled[0].ID, shellword.Quote(key))).
+			withAdvicef("%s%v",
+				humanize.Inflect(len(unlabeled), "set the label{| of each store}: "), a.pdctl("store label %d %s VALUE", unlabeled[0].ID, shellword.Quote(key))).
 			withDanger("the value must be the real location, or PD can put two replicas of a Region in one " + key)
 	}
 

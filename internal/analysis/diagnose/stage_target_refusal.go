@@ -45,7 +45,7 @@ func checkRefusedByPD(a *analyzer) {
 			a.PDVersion).
 			withVariant("depends-on-build").
 			withEvidence("stores: %d would remain Up, %d of them TiKV", len(all), len(tikv)).
-			withAdviceText("if PD refuses, add a TiKV store")
+			withAdvicef("if PD refuses, add a TiKV store")
 	}
 }
 
@@ -66,7 +66,7 @@ func (a *analyzer) reportRefusal(remaining storeList) {
 			a.report(problem, "PD %s will refuse the scale-in: %s", a.PDVersion, reason).
 				withVariant(refusedByPD).
 				withEvidence("scheduler-config/evict-leader-scheduler/list: %s", cluster.IDList(a.EvictLeader)).
-				withAdviceText("if no store is being restarted: " + a.pdctl("scheduler remove evict-leader-scheduler"))
+				withAdvicef("if no store is being restarted: %v", a.pdctl("scheduler remove evict-leader-scheduler"))
 		}
 
 		return
@@ -80,7 +80,7 @@ func (a *analyzer) reportRefusal(remaining storeList) {
 	f := a.report(problem, "PD %s will refuse the scale-in: %s", a.PDVersion, reason).
 		withVariant(refusedByPD).
 		withEvidence("config/replicate: max-replicas is %d", replicas).
-		withAdviceText(addStoresAdvice(missing, cluster.TiKV), a.fewerReplicasAdvice(missing))
+		withAdvice(advice.Text(addStoresAdvice(missing, cluster.TiKV)), a.fewerReplicasAdvice(missing))
 	a.warnOfFewerReplicas(f)
 	a.predictScaleOutError(f)
 }

@@ -1,7 +1,6 @@
 package diagnose
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -38,13 +37,13 @@ func (a *analyzer) adviseLeavingSite(f *findingBuilder, groups blockedList) {
 
 	slices.Sort(names)
 
-	commands := lists.Map(names, func(name string) string {
+	commands := lists.Map(names, func(name string) advice.Advice {
 		return a.deleteRuleCommand(placement.BlockedRegions{Rule: name})
 	})
 
-	f.withSufficientAdvice(advice.Text(fmt.Sprintf(
+	f.withSufficientAdvice(advice.New(
 		humanize.Inflect(len(names), "to leave the site, delete {rule|rules} %s (the other rules keep %s): %s"),
-		strings.Join(names, ", "), humanize.Plural(voters, "voter"), strings.Join(commands, "; "))))
+		strings.Join(names, ", "), humanize.Plural(voters, "voter"), advice.Join(commands, "; ")))
 
 	f.addDanger("without the rule, PD removes its replicas, so the data no longer has a copy on that site")
 }

@@ -38,7 +38,7 @@ func checkSilentStores(a *analyzer) {
 		f := a.reportStores(warning, dead, a.describeHeartbeat,
 			"%s {sends|send} no heartbeats; "+a.describeReplacement(dead)).
 			withVariant("silent").
-			withAdviceText("start " + dead.String()).
+			withAdvicef("start %s", dead).
 			withAdvice(advice.New(humanize.Inflect(len(dead), "if the {host is|hosts are} permanently lost: %v"), a.recommendRemoval(dead)))
 
 		if a.lacksTargets(dead) {
@@ -49,14 +49,14 @@ func checkSilentStores(a *analyzer) {
 	a.reportStores(warning, a.filterByCondition(cluster.Unheard, staying), a.describeHeartbeat,
 		"this PD leader has not yet received a heartbeat from %s").
 		withVariant("no-heartbeat-yet").
-		withAdviceText(awaitHeartbeat)
+		withAdvicef(awaitHeartbeat)
 
 	_, starting := splitUnconfirmed(a.Snapshot, a.all)
 
 	a.reportStores(warning, starting, a.describeHeartbeat, startingSummary).
 		withVariant("no-heartbeat-yet").
 		withEvidence("a store in a crash loop looks the same to PD; if this finding stays, check the log of the store").
-		withAdviceText(awaitHeartbeat)
+		withAdvicef(awaitHeartbeat)
 
 	leaving := unexplained.filter(func(s *cluster.Store) bool {
 		return s.Leaving() && !s.PhysicallyDestroyed && a.blocked.onStores(s.ID) != nil
@@ -65,7 +65,7 @@ func checkSilentStores(a *analyzer) {
 	if !a.canSpareDeadStores() {
 		a.reportStores(note, leaving, a.describeHeartbeat, "%s {sends|send} no heartbeats").
 			withEvidence(mayBeNeeded).
-			withAdviceText("start " + leaving.String())
+			withAdvicef("start %s", leaving)
 
 		return
 	}
@@ -236,7 +236,7 @@ func checkFullStores(a *analyzer) {
 		"the {disk|disks} of %s {is|are up to} %.0f %% full: PD sends no Regions there, and %s stops when its disk is full",
 		used, engine.Name()).
 		withVariant("disk-full").
-		withAdviceText("free space on "+full.String(), addStoresAdvice(1, engine)+": PD then moves Regions there")
+		withAdvice(advice.Text("free space on "+full.String()), advice.Text(addStoresAdvice(1, engine)+": PD then moves Regions there"))
 
 	a.adviseOnOldCopies(f, full, nil)
 }
@@ -258,10 +258,10 @@ func checkBusyStores(a *analyzer) {
 
 	a.reportStores(warning, slow, a.describeLoad, "PD keeps leaders off %s because {it is|they are} slow").
 		withVariant("slow").
-		withAdviceText(slow.format("check the disk and CPU of %s"))
+		withAdvicef("%s", slow.format("check the disk and CPU of %s"))
 
 	a.reportStores(note, spared.without(slow), a.describeLoad, "PD keeps leaders off %s because {it was|they were} slow").
-		withAdviceText("wait until slow_score is 1, about 5 minutes after the last slow write")
+		withAdvicef("wait until slow_score is 1, about 5 minutes after the last slow write")
 
 	if a.subjects != nil {
 		a.reportStores(note, a.unreported(a.filterByCondition(cluster.Busy, a.staying)), a.describeLoad,

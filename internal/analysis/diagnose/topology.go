@@ -60,7 +60,7 @@ func checkMissingFromTopology(a *analyzer) {
 
 	a.reportStores(note, extra, a.describeHeartbeat, "%s {is|are} not in the topology").
 		withAdvice(way).
-		withAdviceText("to keep it, add its host, ports and directories to tiup's meta.yaml; tiup has no command for this")
+		withAdvicef("to keep it, add its host, ports and directories to tiup's meta.yaml; tiup has no command for this")
 }
 
 // checkPruneState compares PD's store states with tiup's offline flags. tiup prunes only the instances
@@ -131,7 +131,7 @@ func (a *analyzer) reportTombstones(tombstones storeList) {
 	if !a.wasRead(fieldStats, FieldRegionGaps) {
 		a.reportStores(note, tombstones, a.describeHeartbeat,
 			"%s {is|are} Tombstone, but ebb could not check that no Region has a peer there").
-			withAdviceText("keep the data, and run the command again when PD lists all Regions")
+			withAdvicef("keep the data, and run the command again when PD lists all Regions")
 
 		return
 	}
@@ -155,7 +155,7 @@ func checkSharedMachines(a *analyzer) {
 	var (
 		worst    cluster.Machine
 		stops    cluster.RegionCount
-		commands []string
+		commands []advice.Advice
 		affected []cluster.StoreID
 	)
 
@@ -198,7 +198,7 @@ func checkSharedMachines(a *analyzer) {
 	f := a.reportStores(warning, worst.Stores, labels,
 		"%[2]s: %[1]s share this machine, but their labels do not show it",
 		harm).
-		withAdviceText(strings.Join(slices.Compact(commands[:min(len(commands), cluster.MaxExamples)]), "\n")).
+		withAdvice(advice.Join(slices.CompactFunc(commands[:min(len(commands), cluster.MaxExamples)], advice.Advice.Equal), "\n")).
 		withDanger("PD then moves replicas; TiKV reapplies its configured labels when it starts, " +
 			"so change server.labels in the topology too")
 
@@ -227,16 +227,16 @@ func (a *analyzer) formatLabels(s *cluster.Store) string {
 
 // relabelCommands returns the commands that give all stores of a machine the same location. It chooses
 // their location in the smallest zone, so that PD keeps its choice of zones.
-func (a *analyzer) relabelCommands(stores, labelled storeList) string {
+func (a *analyzer) relabelCommands(stores, labelled storeList) advice.Advice {
 	keys := a.LocationLabels()
 
 	switch {
 	case len(keys) == 0:
-		return "set the host label of each TiKV store to the name of its machine, then: " +
-			a.pdctl("config set location-labels host")
+		return advice.New("set the host label of each TiKV store to the name of its machine, then: %v",
+			a.pdctl("config set location-labels host"))
 	case labelled == nil:
-		return "set all location labels on each TiKV store, with the same values for stores on one machine: " +
-			a.pdctl("store label ID KEY=VALUE")
+		return advice.New("set all location labels on each TiKV store, with the same values for stores on one machine: %v",
+			a.pdctl("store label ID KEY=VALUE"))
 	}
 
 	size := map[string]int{}
@@ -248,7 +248,7 @@ func (a *analyzer) relabelCommands(stores, labelled storeList) string {
 		return size[a.Label(keys[0])] - size[b.Label(keys[0])]
 	}))
 
-	var commands []string
+	var commands []advice.Advice
 
 	for _, s := range stores {
 		if a.formatLabels(s) != place {
@@ -256,5 +256,5 @@ func (a *analyzer) relabelCommands(stores, labelled storeList) string {
 		}
 	}
 
-	return strings.Join(commands, " && ")
+	return advice.Join(commands, " && ")
 }

@@ -49,7 +49,7 @@ type Finding struct {
 	Regions  []cluster.RegionID `json:"regions,omitempty"` // examples, at most cluster.MaxExamples
 	// Remediation is the advice, if there is any. Danger describes its risks, and can be empty.
 	Remediation advice.Advice `json:"remediation,omitzero"`
-	Danger      string        `json:"danger,omitempty"`
+	Danger      advice.Advice `json:"danger,omitzero"`
 	// Risk is the value of --accept-risk that overrides a Problem or Inconclusive result. It is empty if the
 	// finding cannot be overridden.
 	Risk string `json:"risk,omitempty"`
@@ -69,7 +69,7 @@ type Finding struct {
 }
 
 // Hint returns Remediation with its alternatives on one line.
-func (f *Finding) Hint() string { return f.Remediation.Line() }
+func (f *Finding) Hint() advice.Advice { return f.Remediation.Inline() }
 
 // Key identifies the danger that a finding reports, independently of its wording and its numbers.
 type Key struct {

@@ -88,16 +88,20 @@ type processFault struct {
 type remedy struct {
 	text    string
 	command advice.Command // without cluster and stores
+	shell   string         // the command of another program, in place of command
 	after   string
 }
 
-// manual returns a remedy that contains no ebb command.
+// manual returns a remedy that contains no command.
 func manual(text string) []remedy { return []remedy{{text: text}} }
+
+// run returns a remedy that ends with the command of another program.
+func run(text, shell string) []remedy { return []remedy{{text: text + ": ", shell: shell}} }
 
 // expand fills in the template for the given stores.
 func (r remedy) expand(filled *strings.Replacer, clusterArgs advice.ClusterArgs, ids []cluster.StoreID) advice.Advice {
 	if r.command.Action == "" {
-		return advice.Text(filled.Replace(r.text))
+		return advice.New("%s%v", filled.Replace(r.text), advice.Run(filled.Replace(r.shell)))
 	}
 
 	r.command.ClusterArgs = clusterArgs
@@ -126,7 +130,7 @@ type startError struct {
 const (
 	damaged = "its data is damaged"
 	reload  = " with tiup cluster edit-config, then tiup cluster reload"
-	unfence = "on HOST: SYSTEMCTL unmask UNIT && mv UNITS/UNIT.ebb-fenced UNITS/UNIT && " +
+	unfence = "SYSTEMCTL unmask UNIT && mv UNITS/UNIT.ebb-fenced UNITS/UNIT && " +
 		"SYSTEMCTL daemon-reload && SYSTEMCTL enable --now UNIT"
 )
 
@@ -135,14 +139,14 @@ var (
 
 	forceRemoveRemedy = []remedy{{command: forceRemove}}
 	checkDisk         = manual("check the disk on HOST: dmesg | tail")
-	repairDisk        = manual("on HOST: look for disk errors with dmesg, and in LOGFILES; " +
-		"repair the disk, and mount it for writing, then: SYSTEMCTL restart UNIT")
+	repairDisk        = run("on HOST: look for disk errors with dmesg, and in LOGFILES; "+
+		"repair the disk, and mount it for writing, then", "SYSTEMCTL restart UNIT")
 	keepDisk = []remedy{{
 		text:    "keep its disk, which may hold the last copy of some data. To see what would be lost: ",
 		command: forceRemove.With(advice.DryRun),
 	}}
-	moreFiles = manual("on HOST: set LimitNOFILE=1000000 in UNIT, " +
-		"then: SYSTEMCTL daemon-reload; SYSTEMCTL restart UNIT")
+	moreFiles = run("on HOST: set LimitNOFILE=1000000 in UNIT, "+
+		"then", "SYSTEMCTL daemon-reload; SYSTEMCTL restart UNIT")
 )
 
 // startErrors matches the messages of TiKV (5.0 to master) and PD's responses to it. The first match wins,
@@ -368,7 +372,7 @@ func (h *Process) fault() processFault {
 	case h.State == "masked":
 		return processFault{
 			"cannot start: it was fenced" + by + ", and UNIT is masked on HOST",
-			[]remedy{{text: unfence}, {text: "if its data is no longer needed: ", command: forceRemove}},
+			[]remedy{{text: "on HOST: ", shell: unfence}, {text: "if its data is no longer needed: ", command: forceRemove}},
 		}
 
 	case h.Stopped:
@@ -384,7 +388,7 @@ func (h *Process) fault() processFault {
 	case h.Unmounted != "" && !h.IsServing():
 		return processFault{
 			"{fails|fail} to start: " + h.Unmounted + " is not mounted on HOST",
-			manual("on HOST: mount " + shellword.Quote(h.Unmounted) + " && SYSTEMCTL restart UNIT"),
+			run("on HOST", "mount "+shellword.Quote(h.Unmounted)+" && SYSTEMCTL restart UNIT"),
 		}
 
 	case h.ReadOnly != "" && e.transient:
@@ -394,10 +398,8 @@ func (h *Process) fault() processFault {
 		return processFault{
 			fmt.Sprintf("{fails|fail} to start: %s on HOST is full, %s of %s free",
 				h.Full, humanize.FormatBytes(h.FullFree), humanize.FormatBytes(h.FullSize)),
-			manual(fmt.Sprintf(
-				"free space in %s on HOST, but delete no files of the store, then: SYSTEMCTL start UNIT. "+
-					"To see what uses the space: du -xhd2 %[1]s | sort -h | tail",
-				shellword.Quote(h.Full))),
+			run("free space in "+shellword.Quote(h.Full)+" on HOST, but delete no files of the store, then",
+				"SYSTEMCTL start UNIT. To see what uses the space: du -xhd2 "+shellword.Quote(h.Full)+" | sort -h | tail"),
 		}
 
 	case h.LastError != "":
@@ -419,10 +421,10 @@ func (h *Process) fault() processFault {
 
 	case h.IsDown():
 		return processFault{"{is|are} down: UNIT on HOST was stopped at SINCE" + by,
-			manual("on HOST: SYSTEMCTL start UNIT")}
+			run("on HOST", "SYSTEMCTL start UNIT")}
 	}
 
-	return processFault{unexplainedExit, manual("on HOST: journalctl -u UNIT -n 50")}
+	return processFault{unexplainedExit, run("on HOST", "journalctl -u UNIT -n 50")}
 }
 
 const unexplainedExit = "{fails|fail} to start: {its process on HOST exits|their processes on HOST exit} without logging a reason"

@@ -288,19 +288,19 @@ const AdviceUnconfirmed = "check the PD members, and the network between PD and 
 	"run the command again when PD receives their heartbeats"
 
 // lossAdvice has the advice for the inconclusive reasons.
-var lossAdvice = map[cluster.LossReason]string{
-	cluster.LossNoHeartbeat: "run the command again in 10s",
-	cluster.LossMalformed:   "inspect one of the Regions: pd-ctl region ID",
+var lossAdvice = map[cluster.LossReason]advice.Advice{
+	cluster.LossNoHeartbeat: advice.Text("run the command again in 10s"),
+	cluster.LossMalformed:   advice.New("inspect one of the Regions: %v", advice.Run("pd-ctl region ID")),
 
-	cluster.LossUnconfirmed: AdviceUnconfirmed,
-	cluster.LossMayHang: "check the disks of the slow stores, and allow this machine to reach their status ports; " +
-		"then run the command again",
+	cluster.LossUnconfirmed: advice.Text(AdviceUnconfirmed),
+	cluster.LossMayHang: advice.Text("check the disks of the slow stores, and allow this machine to reach their status ports; " +
+		"then run the command again"),
 
-	cluster.LossLeaderGone: "run the command again in 5 minutes, " +
-		"when hibernating Regions have elected a leader; then inspect one of them: pd-ctl region ID",
+	cluster.LossLeaderGone: advice.New("run the command again in 5 minutes, when hibernating Regions have elected a leader; then inspect one of them: %v",
+		advice.Run("pd-ctl region ID")),
 
-	cluster.LossNotReported: "run the command again in a minute; " +
-		"a Region that still sends no heartbeat has probably lost its majority: start the stores of its replicas",
+	cluster.LossNotReported: advice.Text("run the command again in a minute; " +
+		"a Region that still sends no heartbeat has probably lost its majority: start the stores of its replicas"),
 }
 
 // Findings returns the results of the majority checks. lossRemedy is the advice for Regions that would be lost.
@@ -336,7 +336,7 @@ func (l *Summary) Findings(lossRemedy advice.Advice) (list []finding.Finding) {
 			elect = fmt.Sprintf("; %d will elect a new leader", g.Count)
 
 		case g.Safe == cluster.Inconclusive:
-			refuse(finding.Inconclusive, advice.Text(lossAdvice[g.Reason]))
+			refuse(finding.Inconclusive, lossAdvice[g.Reason])
 
 		case g.Safe == cluster.No && len(l.Partitioned) == 0:
 			refuse(finding.Problem, lossRemedy, l.MissingVotes.Describe()...)

@@ -242,21 +242,21 @@ func (n *need) isMet() cluster.Ternary {
 
 // RemoveCommand returns the tiup command that removes nodes from the named cluster. tiup needs --force if a
 // host is dead (pkg/cluster/operation/scale_in.go, tiup 1.16).
-func RemoveCommand(clusterName string, nodes []string, isDead bool) string {
-	command := tiupCommand("scale-in", clusterName, "-N", strings.Join(nodes, ","))
+func RemoveCommand(clusterName string, nodes []string, isDead bool) advice.Advice {
+	args := []string{"-N", strings.Join(nodes, ",")}
 	if isDead {
-		command += " --force"
+		args = append(args, "--force")
 	}
 
-	return command
+	return tiupCommand("scale-in", clusterName, args...)
 }
 
-func tiupCommand(verb, clusterName string, args ...string) string {
+func tiupCommand(verb, clusterName string, args ...string) advice.Advice {
 	if clusterName != "" {
 		clusterName = shellword.Quote(clusterName)
 	}
 
-	return "tiup cluster " + verb + " " + cmp.Or(clusterName, "<cluster-name>") + " " + shellword.Join(args...)
+	return advice.Run("tiup cluster " + verb + " " + cmp.Or(clusterName, "<cluster-name>") + " " + shellword.Join(args...))
 }
 
 func describe(components []Component) string {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/x/lists"
 )
@@ -102,7 +103,7 @@ func TestNeeds(t *testing.T) {
 
 			expect("hook", tt.hook, c.PowerOffObstacles("h"))
 			expect("note", tt.note, lists.Map(c.NoteNeeds("h"), func(f finding.Finding) string { return f.Summary }))
-			expect("risk", tt.risk, c.RemovalRisks(false))
+			expect("risk", tt.risk, lists.Map(c.RemovalRisks(false), advice.Advice.String))
 
 			outages := parse(strings.ReplaceAll(tt.cluster, "*", "")).Outages()
 			expect("outage", tt.outage, lists.Map(outages, func(o Outage) string { return o.Summary + " => " + o.Next.Line() }))

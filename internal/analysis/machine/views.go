@@ -109,9 +109,9 @@ func (c *Cluster) adviseStartOrScaleOut(n *need) advice.Advice {
 	switch {
 	case n.total() == 0, len(nodes) > 0 && slices.Contains(nodes, ""): // only a topology names them
 		role, _, _ := strings.Cut(string(n.role), "-")
-		return advice.Text("start the " + n.noun + "s: " + tiupCommand("start", c.Name, "-R", role))
+		return advice.New("start the %ss: %v", n.noun, tiupCommand("start", c.Name, "-R", role))
 	case len(nodes) > 0 && n.up+len(nodes) >= n.minimum:
-		return advice.Text("start " + describe(startable) + ": " + tiupCommand("start", c.Name, "-N", strings.Join(nodes, ",")))
+		return advice.New("start %s: %v", describe(startable), tiupCommand("start", c.Name, "-N", strings.Join(nodes, ",")))
 	}
 
 	return advice.Text("add a " + n.noun + " on another machine with tiup cluster scale-out")
@@ -156,14 +156,14 @@ func (c *Cluster) NoteNeeds(hosts string) (notes []finding.Finding) {
 // RemovalRisks returns the risks of removing the selected components with tiup cluster scale-in, each with its
 // remedy. tiup checks neither PD's quorum nor whether a server of a role remains (pkg/cluster/operation/scale_in.go,
 // tiup 1.16). isDead is set if the machines are considered dead.
-func (c *Cluster) RemovalRisks(isDead bool) (risks []string) {
+func (c *Cluster) RemovalRisks(isDead bool) (risks []advice.Advice) {
 	for _, n := range c.affectedNeeds() {
 		switch left := len(n.others); {
 		case n.role == TiFlashCompute:
 		case n.isMet() != cluster.Yes:
-			risks = append(risks, fmt.Sprintf("%s; first %v", n.describeLoss(), c.adviseRepair(&n)))
+			risks = append(risks, advice.New("%s; first %v", n.describeLoss(), c.adviseRepair(&n)))
 		case n.role == PD && n.up <= cluster.Majority(left):
-			risks = append(risks, fmt.Sprintf("PD will have no spare member: one more failure would cost it its quorum "+
+			risks = append(risks, advice.New("PD will have no spare member: one more failure would cost it its quorum "+
 				"(%d of %d members work); add a PD member with tiup cluster scale-out", n.up, left))
 		}
 	}
@@ -172,9 +172,9 @@ func (c *Cluster) RemovalRisks(isDead bool) (risks []string) {
 		switch {
 		case !one.IsSelected || one.Role == TiFlashCompute:
 		case isDead && one.isRunning():
-			risks = append(risks, one.String()+" still runs; make sure that its machine is gone before you use --force")
+			risks = append(risks, advice.Text(one.String()+" still runs; make sure that its machine is gone before you use --force"))
 		case !isDead && one.Role == "prometheus":
-			risks = append(risks, "tiup deletes the history of "+one.String()+"; to keep it, copy its data directory first")
+			risks = append(risks, advice.Text("tiup deletes the history of "+one.String()+"; to keep it, copy its data directory first"))
 		}
 	}
 

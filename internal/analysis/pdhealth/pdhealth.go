@@ -43,10 +43,10 @@ type Probe struct {
 	// Error is the error of the probe that failed.
 	Error string `json:"error,omitempty"`
 
-	Address string `json:"-"` // HOST:PORT
-	Term    uint64 `json:"-"` // the Raft term that the member reports
-	NoSpace bool   `json:"-"` // the write was rejected because the quota is exceeded
-	Fix     string `json:"-"` // how to recover the member
+	Address string        `json:"-"` // HOST:PORT
+	Term    uint64        `json:"-"` // the Raft term that the member reports
+	NoSpace bool          `json:"-"` // the write was rejected because the quota is exceeded
+	Fix     advice.Advice `json:"-"` // how to recover the member
 
 	// IsConfirmed is set if a second source, such as PD's own health check, shows that the member has failed.
 	IsConfirmed bool `json:"-"`
@@ -197,7 +197,7 @@ func (h *Health) evaluateUnwritable() {
 		h.Recovery = h.describeRecovery()
 
 	case len(h.MembersIn(WriteTimeout, ReadOnly)) == 0:
-		h.setFinding(finding.Inconclusive, "untested", "ebb could not check whether PD can write", advice.Text(untested[0].Fix))
+		h.setFinding(finding.Inconclusive, "untested", "ebb could not check whether PD can write", untested[0].Fix)
 
 	case leader < 0:
 		h.setOutage("no-leader", "PD cannot write: its members respond, but have no leader",
@@ -259,8 +259,8 @@ func (h *Health) evaluateWritable() {
 
 	case isClockStopped:
 		h.setOutage("clock", "PD can write, but the TSO does not advance",
-			advice.Text("read the log of the PD leader, or of the TSO servers if there are any; "+
-				"to change the PD leader: pd-ctl member leader resign"))
+			advice.New("read the log of the PD leader, or of the TSO servers if there are any; "+
+				"to change the PD leader: %v", advice.Run("pd-ctl member leader resign")))
 
 	case len(h.MembersIn(Up, WriteTimeout, ReadOnly, Untested)) < quorum:
 		h.setFinding(finding.Inconclusive, "unreached", "PD works, but ebb could not reach "+silentNames,
@@ -287,7 +287,7 @@ func (h *Health) evaluateWritable() {
 			finding.Inconclusive,
 			"untested",
 			"PD works, but ebb could not test all members",
-			advice.Text(untested[0].Fix),
+			untested[0].Fix,
 		)
 
 	case h.Services.Unread[machine.TSO] != "":
@@ -334,7 +334,7 @@ func (h *Health) setOutage(name, summary string, next advice.Advice) {
 func describe(members []Probe) (names string, fixes []advice.Advice) {
 	var each []string
 	for _, m := range members {
-		each, fixes = append(each, m.Name), append(fixes, advice.Text(m.Fix))
+		each, fixes = append(each, m.Name), append(fixes, m.Fix)
 	}
 
 	return strings.Join(each, " and "), fixes

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ebb/internal/analysis/advice"
 )
 
 // probes maps the letters in the test cases to members.
@@ -51,7 +53,7 @@ func TestJudge(t *testing.T) {
 
 		for i, letter := range strings.TrimRight(letters, "+<?") {
 			m := probes[letter]
-			m.Name, m.Fix = fmt.Sprint("pd-", i+1), fmt.Sprint("start pd-", i+1)
+			m.Name, m.Fix = fmt.Sprint("pd-", i+1), advice.New("start pd-%d", i+1)
 			h.Members = append(h.Members, m)
 		}
 

@@ -25,6 +25,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"ebb/internal/text/prose"
+
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 )
@@ -89,11 +91,11 @@ func (s *Streams) notifyObserver(text string) {
 // Hint prints a suggested action on stderr. On a terminal, each alternative starts a line, so that each command can
 // be copied.
 func (s *Streams) Hint(format string, args ...any) {
-	text, label := fmt.Sprintf(format, args...), "hint:"
+	text, label := prose.Format(format, args...), "hint:"
 
-	alternatives := []string{text}
+	alternatives := []prose.Text{text}
 	if s.Err.tty {
-		alternatives = strings.Split(text, "; or ")
+		alternatives = text.Alternatives()
 	}
 
 	for _, alternative := range alternatives {
@@ -254,31 +256,39 @@ func (o *Output) Separate() {
 }
 
 // Hang cleans text and prints it after head, wrapped with a hanging indent. See [HangLines].
-func (o *Output) Hang(head, text string) {
-	o.streams.notifyObserver(head + text)
+func (o *Output) Hang(head, text string) { o.Hangf(head, "%s", text) }
+
+// Hangf is Hang for text with commands. It formats as [prose.Format] does, and wraps as [HangProse] does.
+func (o *Output) Hangf(head, format string, args ...any) {
+	text := prose.Format(format, args...)
+	o.streams.notifyObserver(head + text.String())
 	o.HangUnobserved(head, text)
 }
 
-// HangList is Hang for text with several lines, which are aligned with the first.
-func (o *Output) HangList(head, text string) {
-	for line := range strings.Lines(text) {
-		o.Hang(head, strings.TrimSuffix(line, "\n"))
+// HangList is Hangf for text with several lines, which are aligned with the first.
+func (o *Output) HangList(head string, text prose.Source) {
+	for _, line := range text.Prose().Lines() {
+		o.Hangf(head, "%v", line)
 		head = strings.Repeat(" ", Width(head))
 	}
 }
 
-// HangUnobserved is Hang for text that can contain secrets. It bypasses [Streams.Observe].
-func (o *Output) HangUnobserved(head, text string) {
-	for _, line := range HangLines(head, Clean(text), o.Width()) {
+// HangUnobserved is Hangf for text that can contain secrets. It bypasses [Streams.Observe].
+func (o *Output) HangUnobserved(head string, text prose.Text) {
+	for _, line := range HangProse(head, text, o.Width()) {
 		fmt.Fprintln(o, line)
 	}
 }
 
 // Line cleans text and prints it wrapped, in a style.
-func (o *Output) Line(style Style, text string) {
-	o.streams.notifyObserver(text)
+func (o *Output) Line(style Style, text string) { o.Linef(style, "%s", text) }
 
-	for _, line := range HangLines("", Clean(text), o.Width()) {
+// Linef is Line for text with commands; see [Output.Hangf].
+func (o *Output) Linef(style Style, format string, args ...any) {
+	text := prose.Format(format, args...)
+	o.streams.notifyObserver(text.String())
+
+	for _, line := range HangProse("", text, o.Width()) {
 		fmt.Fprintln(o, o.Paint(style, line))
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"ebb/internal/text/prose"
+
 	"github.com/olekukonko/tablewriter/pkg/twwidth"
 )
 
@@ -83,66 +85,51 @@ func Wrap(text string, width int) (lines []string) {
 	return lines
 }
 
-// ebbCommand matches the start of a command of ebb, but not a sentence such as "ebb will retry".
-const ebbCommand = `ebb (?:--[a-z]+|audit|cancel-offline|check|completion|diagnose|display|fence|force-remove|` +
-	`help|kube|operator|orphans|pause|pd|playground|prune|region|resume|scale-in|shell|store|tune|` +
-	`version|watch)\b`
-
-// trailingCommand matches a shell command that follows the last colon of a text, or is the whole text.
-var trailingCommand = regexp.MustCompile(
-	`^(.*: |- |)((?:` + ebbCommand + `|(?:pd-ctl|tiup|cp|curl|diff|loginctl|rm|ssh-keygen|systemctl|ALTER TABLE) ).*)$`)
-
-// sentenceVerb matches a sentence about a command, such as "ebb audit will not show this". A command has such a
-// word only in quotes.
-var sentenceVerb = regexp.MustCompile(`^[^'"]* (?:will|would|is|was|has|does|can|cannot|needs) `)
-
-// findTrailingCommand returns the submatches of trailingCommand, or nil if text does not end with a command.
-func findTrailingCommand(text string) []string {
-	found := trailingCommand.FindStringSubmatch(text)
-	if found == nil || sentenceVerb.MatchString(found[2]) {
-		return nil
-	}
-
-	return found
-}
-
-// EndsWithCommand reports whether text ends with a shell command.
-func EndsWithCommand(text string) bool { return findTrailingCommand(text) != nil }
-
 // minWrapWidth is the width at or below which text is not wrapped.
 const minWrapWidth = 20
 
 // HangLines wraps text to width with a hanging indent: the first line follows head, and the others are
-// aligned with it. A width of 0 means no limit. A trailing shell command is never wrapped, so that it can
-// be copied. If it does not fit, it gets its own line.
+// aligned with it. A width of 0 means no limit.
 func HangLines(head, text string, width int) (lines []string) {
 	indent := strings.Repeat(" ", Width(head))
-	room := width - len(indent)
-
-	found := findTrailingCommand(text)
-
-	switch {
-	case room <= minWrapWidth, Width(text) <= room, found != nil && !strings.Contains(found[1], ":"):
+	if width-len(indent) <= minWrapWidth {
 		return []string{head + text}
-	case found != nil:
-		if Width(found[2])+2 > room {
-			indent = ""
-		}
-
-		before, isSecond := strings.CutSuffix(strings.TrimSpace(found[1]), ", then:")
-		if lines = HangLines(head, before, width); isSecond { // before can end with a command too
-			lines = append(lines, indent+"then:")
-		}
-
-		return append(lines, indent+"  "+found[2])
 	}
 
-	for _, line := range Wrap(text, room) {
+	for _, line := range Wrap(text, width-len(indent)) {
 		lines = append(lines, head+line)
 		head = indent
 	}
 
 	return lines
+}
+
+// HangProse is like HangLines, but cleans the text. A trailing shell command is never wrapped, so that it can
+// be copied. If it does not fit, it gets its own line.
+func HangProse(head string, t prose.Text, width int) []string {
+	indent := strings.Repeat(" ", Width(head))
+	room, text := width-len(indent), Clean(t.String())
+	before, command := t.CutCommand()
+
+	switch {
+	case command == "":
+		return HangLines(head, text, width)
+	case room <= minWrapWidth, Width(text) <= room, !strings.Contains(before.String(), ":"):
+		return []string{head + text}
+	}
+
+	if command = Clean(command); Width(command)+2 > room {
+		indent = ""
+	}
+
+	lead, isSecond := strings.CutSuffix(strings.TrimRight(before.String(), " "), ", then:")
+
+	lines := HangProse(head, before.Slice(0, len(lead)), width) // it can end with a command too
+	if isSecond {
+		lines = append(lines, indent+"then:")
+	}
+
+	return append(lines, indent+"  "+command)
 }
 
 // FormatShare formats a fraction as a percentage with one decimal, such as "61.7%". It rounds down, so that

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/text/humanize"
+	"ebb/internal/text/prose"
 )
 
 func TestClean(t *testing.T) {
@@ -38,40 +39,38 @@ func TestClean(t *testing.T) {
 }
 
 // A trailing command is never wrapped, so that it can be copied.
-func TestHangLines(t *testing.T) {
+func TestHangProse(t *testing.T) {
+	watch, long := prose.Command("ebb watch prod"), prose.Command("journalctl -u tikv-20160.service -n 50 -r")
+
 	tests := []struct {
-		head, text string
-		want       []string
+		head string
+		text prose.Text
+		want []string
 	}{
 		{
 			"  fix: ",
-			"add a store first, or lower the count of the rule",
+			prose.Plain("add a store first, or lower the count of the rule"),
 			[]string{"  fix: add a store first, or lower the", "       count of the rule"},
 		},
-		{"hint: ", "resume with: ebb watch prod", []string{"hint: resume with: ebb watch prod"}},
+		{"hint: ", prose.Format("resume with: %v", watch), []string{"hint: resume with: ebb watch prod"}},
 		{
 			"hint: ",
-			"the scale-in continues; resume with: ebb watch prod",
+			prose.Format("the scale-in continues; resume with: %v", watch),
 			[]string{"hint: the scale-in continues; resume", "      with:", "        ebb watch prod"},
 		},
-		{
-			"      do  ",
-			"or: ebb watch topology.yaml -N 4,5",
-			[]string{"      do  or:", "  ebb watch topology.yaml -N 4,5"},
-		},
-		{"", "check: ebb check prod -N 4, then: ebb scale-in prod -N 4", []string{"check: ebb check prod -N 4", "then:", "  ebb scale-in prod -N 4"}},
-		{"", "ebb will lift these limits if Regions need repair", []string{"ebb will lift these limits if Regions", "need repair"}},
-		{"", "ebb audit will not show this command: etcd is full", []string{"ebb audit will not show this command:", "etcd is full"}},
-		{"", "ebb prune prod -N 4 --reason 'the disk is dead'", []string{"ebb prune prod -N 4 --reason 'the disk is dead'"}},
-		{"", "- ebb watch topology.yaml -N 10.0.1.4:20160", []string{"- ebb watch topology.yaml -N 10.0.1.4:20160"}},
+		{"      do  ", prose.Format("or: %v", long), []string{"      do  or:", "  " + long.String()}},
+		{"", prose.Format("check: %v, then: %v", watch, long), []string{"check: ebb watch prod", "then:", "  " + long.String()}},
+		{"", prose.Plain("ebb audit will not show this command: etcd is full"), []string{"ebb audit will not show this command:", "etcd is full"}},
+		{"", long, []string{long.String()}},
+		{"", prose.Format("- %v", long), []string{"- " + long.String()}},
 	}
 
 	for _, tt := range tests {
-		if got := HangLines(tt.head, tt.text, 40); !slices.Equal(got, tt.want) {
-			t.Errorf("HangLines(%q, %q) = %q, want %q", tt.head, tt.text, got, tt.want)
+		if got := HangProse(tt.head, tt.text, 40); !slices.Equal(got, tt.want) {
+			t.Errorf("HangProse(%q, %q) = %q, want %q", tt.head, tt.text, got, tt.want)
 		}
 
-		if got := HangLines(tt.head, tt.text, 0); !slices.Equal(got, []string{tt.head + tt.text}) {
+		if got := HangProse(tt.head, tt.text, 0); !slices.Equal(got, []string{tt.head + tt.text.String()}) {
 			t.Errorf("in a pipe: %q", got)
 		}
 	}

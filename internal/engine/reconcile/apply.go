@@ -174,7 +174,7 @@ func (p *Pass) recheck(ctx context.Context, plan *change.Plan) (*change.Plan, er
 
 	for _, f := range findings {
 		if p.isNewWarning(&f) {
-			p.WarnOnce(f.Summary)
+			p.WarnOnce("%s", f.Summary)
 		}
 	}
 
@@ -262,7 +262,7 @@ func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Pl
 	// A repair must not wait for tiup, so the edit of the topology is skipped. The scale-in repeats it later.
 	if step.Kind == change.StepMarkOffline {
 		if err := p.Session.CheckTiupIdle(ctx); err != nil {
-			return &change.SkipError{Reason: err.Error()}
+			return &change.SkipError{Reason: advice.Text(err.Error())}
 		}
 	}
 
@@ -306,7 +306,7 @@ func (p *Pass) recordChange(err error) error {
 	case err == nil, isPartial:
 		p.shared.audit.setChanged()
 	case isStale && !p.shared.audit.hasChanged():
-		return failure.WithHint(err, stale.Hint()+"; nothing was changed")
+		return failure.WithHint(err, "%v; nothing was changed", stale.Hint())
 	}
 
 	return err

@@ -100,7 +100,7 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 	}
 
 	if later := c.LaterRefusal; later != nil && errors.Is(err, ErrDryRun) {
-		return r.newReport().addRiskHint(failure.Refused.New("a queued store cannot start: "+reasonOf(later), remediationOf(later)), later)
+		return r.newReport().addRiskHint(failure.Refused.New("a queued store cannot start: "+reasonOf(later), "%v", remediationOf(later)), later)
 	}
 
 	if err != nil {
@@ -143,16 +143,16 @@ func (r *Reconciler) checkDigest(digest string) error {
 	}
 
 	q := r.ledger.op.Job
-	approve := "to approve this plan: " + r.shared.config.SameCommand(nil, advice.Yes, advice.Digest(digest))
+	approve := advice.New("to approve this plan: %v", r.shared.config.SameCommand(nil, advice.Yes, advice.Digest(digest)))
 	isReviewed := r.shared.config.Interactive || r.shared.config.Digest != ""
 
 	switch {
 	case r.shared.config.Digest != "" && r.shared.config.Digest != digest:
-		return failure.Refused.New("the digest does not match the plan", "to review the plan: "+r.shared.config.SameCommand(nil, advice.DryRun))
+		return failure.Refused.New("the digest does not match the plan", "to review the plan: %v", r.shared.config.SameCommand(nil, advice.DryRun))
 	case r.IsDryRun():
 		r.approvalHint = approve
 	case q.Resumed != nil && !q.isVerified && !isReviewed:
-		return failure.Refused.New("job "+q.Resumed.ID+" was not approved in this form on this machine", approve)
+		return failure.Refused.New("job "+q.Resumed.ID+" was not approved in this form on this machine", "%v", approve)
 	}
 
 	return nil

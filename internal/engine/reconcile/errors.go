@@ -190,7 +190,7 @@ func (rep *report) summarize(err error, now records) error {
 			continue
 		}
 
-		lines = append(lines, rep.addRiskHint(failure.WithHint(line, remediationOf(s.Err)), s.Err))
+		lines = append(lines, rep.addRiskHint(failure.WithHint(line, "%v", remediationOf(s.Err)), s.Err))
 	}
 
 	if len(rep.unfinished) == 0 && len(failure.Hints(errors.Join(lines...))) > 0 { // repeating the command would fail again
@@ -205,7 +205,7 @@ func (rep *report) summarize(err error, now records) error {
 		last := len(lines) - 1
 		cleanUp := advice.New("to clean up: fix the reported problems, then run %v",
 			rep.advisor.withOwnFlags(advice.Prune.On(rep.advisor.clusterArgs).WithNodes(rest...)))
-		lines[last] = failure.AddHint(lines[last], cleanUp.Line())
+		lines[last] = failure.AddHint(lines[last], "%v", cleanUp)
 	}
 
 	return kind.Wrap(errors.Join(lines...), "")
@@ -231,7 +231,7 @@ func (rep *report) addRiskHint(err, cause error) error {
 		return err
 	}
 
-	return failure.AddHint(err, "to continue anyway: "+rep.advisor.repeatCommand(nil, advice.AcceptRisk(risks...)))
+	return failure.AddHint(err, "to continue anyway: %v", rep.advisor.repeatCommand(nil, advice.AcceptRisk(risks...)))
 }
 
 // describeStore returns the progress of a store, and why it stopped.
@@ -286,8 +286,8 @@ func (now records) describeTombstone(s Store) string {
 	return "is Tombstone; its data is still on the host"
 }
 
-// remediationOf returns what a person can do about the failure of one store, or "".
-func remediationOf(err error) string {
+// remediationOf returns what a person can do about the failure of one store, or the zero value.
+func remediationOf(err error) advice.Advice {
 	if refused, ok := errors.AsType[*change.RefusedError](err); ok {
 		return refused.Remediation()
 	}
@@ -296,7 +296,7 @@ func remediationOf(err error) string {
 		return persistent.Hint()
 	}
 
-	return ""
+	return advice.Advice{}
 }
 
 // reasonOf returns the cause of an error in one line, without the operation that was attempted.

@@ -86,14 +86,14 @@ func appendLocked[T any](w *world, list *[]T, item T) {
 	*list = append(*list, item)
 }
 
-func (w *world) Report(e reconcile.Event) { appendLocked(w, &w.events, e) }
-func (w *world) Progress(string, bool)    {}
-func (w *world) Note(text string)         { appendLocked(w, &w.messages, text) }
-func (w *world) Warn(text string)         { appendLocked(w, &w.messages, text) }
-func (w *world) Hint(text string)         { appendLocked(w, &w.messages, text) }
+func (w *world) Report(e reconcile.Event)     { appendLocked(w, &w.events, e) }
+func (w *world) Progress(advice.Advice, bool) {}
+func (w *world) Note(text advice.Advice)      { appendLocked(w, &w.messages, text.String()) }
+func (w *world) Warn(text advice.Advice)      { appendLocked(w, &w.messages, text.String()) }
+func (w *world) Hint(text advice.Advice)      { appendLocked(w, &w.messages, text.String()) }
 
-func (w *world) Activity(string)                                {}
-func (w *world) Conclude(_ session.ConclusionPart, text string) { w.Note(text) }
+func (w *world) Activity(string)                                       {}
+func (w *world) Conclude(_ session.ConclusionPart, text advice.Advice) { w.Note(text) }
 
 func (w *world) StartRegionScan() (update func(int), done func()) { return func(int) {}, func() {} }
 
@@ -162,8 +162,8 @@ func (w *world) load() (*session.Session, *reconcile.Jobs) {
 func (w *world) run(op reconcile.Operation, ids ...cluster.StoreID) error {
 	config := w.config
 	config.Read, config.Frontend, config.Backup = read, w, w
-	config.SameCommand = func(nodes []string, options ...advice.Option) string {
-		return fmt.Sprint("ebb scale-in ", nodes, options)
+	config.SameCommand = func(nodes []string, options ...advice.Option) advice.Advice {
+		return advice.Run(fmt.Sprint("ebb scale-in ", nodes, options))
 	}
 
 	r, err := reconcile.New(w.ctx, w.open(), config)

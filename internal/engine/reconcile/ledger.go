@@ -191,7 +191,7 @@ func (l *ledger) cancelledErrorLocked(stopper *job.StoreSpec) error {
 	})
 	stopped := l.advisor.newStoppedError(stopper, session.NodeNames(rest.Nodes()))
 
-	return stopped.kind.New(stopped.reason, stopped.hint)
+	return stopped.kind.New(stopped.reason, "%v", stopped.hint)
 }
 
 // checkAllFinished returns nil only if each store has reached the target, or is protected.

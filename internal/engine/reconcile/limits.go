@@ -170,7 +170,7 @@ func (lr *limitRunner) report(ctx context.Context, l *ledger, err error) {
 
 	if err != nil && !lr.isIdle() {
 		problem = describeLimitError(err)
-		lr.shared.warnOnce(problem + "; retrying")
+		lr.shared.warnOnce("%s; retrying", problem)
 	}
 
 	stores := l.allStores()
@@ -207,7 +207,7 @@ func (lr *limitRunner) reportOverridesLocked(statuses []limits.Status, isCurrent
 	for _, s := range statuses {
 		yieldsToOtherStore := s.YieldsTo == limits.ForLowSpace || s.YieldsTo == limits.ForScaleIn
 		if s.Effect == limits.Overridden && yieldsToOtherStore {
-			lr.shared.env.ProgressOnce(s.String())
+			lr.shared.env.ProgressOnce("%s", s)
 		}
 	}
 }
@@ -269,7 +269,7 @@ func (lr *limitRunner) release(ctx context.Context, cause error) {
 	speed := lr.state().Speed()
 
 	if err := lr.controller.Release(ctx); err != nil && !lr.isIdle() {
-		lr.shared.warnOnce(describeLimitError(err))
+		lr.shared.warnOnce("%s", describeLimitError(err))
 	} else if speed.IsAboveDefault() && speed.ID == lr.ownWishes().ID {
 		lr.shared.config.Frontend.Report(SpeedChanged{Times: 1, Why: "this command is exiting"})
 	}

@@ -105,7 +105,7 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 
 	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, sh.env.Now, sleep, func(other *state.Holder) {
 		isUnreadable = other.PID == 0
-		sh.env.ProgressOnce("waiting for " + other.Describe())
+		sh.env.ProgressOnce("waiting for %s", other.Describe())
 	})
 	sh.env.Log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", sh.env.Now().Sub(started))
 

@@ -81,7 +81,7 @@ func (r *Reconciler) Execute(ctx context.Context, command func(context.Context, 
 	}
 
 	if len(lines) == 0 {
-		if r.approvalHint != "" {
+		if !r.approvalHint.IsZero() {
 			r.env.NextStepf("%s", r.approvalHint)
 		}
 
@@ -90,7 +90,7 @@ func (r *Reconciler) Execute(ctx context.Context, command func(context.Context, 
 
 	err = errors.New(strings.Join(lines, "\n"))
 	for _, hint := range r.advisor.adviseOn(refusals...) {
-		err = failure.AddHint(err, hint)
+		err = failure.AddHint(err, "%v", hint)
 	}
 
 	return combineKinds(kinds, r.HasChanged()).Wrap(err, "")

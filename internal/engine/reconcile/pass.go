@@ -112,7 +112,7 @@ func (p *Pass) Report(e Event) {
 }
 
 // WarnOnce shows a warning, unless this command has shown it before.
-func (p *Pass) WarnOnce(text string) { p.shared.warnOnce(text) }
+func (p *Pass) WarnOnce(format string, args ...any) { p.shared.warnOnce(format, args...) }
 
 // Advance records that stores have reached a phase. The task must have verified that.
 func (p *Pass) Advance(phase job.Phase, stores Stores) {
@@ -190,7 +190,7 @@ func (p *Pass) FailSilently(err error, stores Stores) {
 }
 
 // SameCommand returns the command line of this run with further options, and without its approval.
-func (p *Pass) SameCommand(options ...advice.Option) string {
+func (p *Pass) SameCommand(options ...advice.Option) advice.Advice {
 	return p.shared.config.SameCommand(nil, options...)
 }
 

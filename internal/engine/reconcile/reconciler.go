@@ -31,7 +31,7 @@ type Config struct {
 	Overrides []string
 	// SameCommand returns the command line with options in place of --yes, --digest and --dry-run. Unless nodes is nil,
 	// it also replaces the values of -N.
-	SameCommand func(nodes []string, options ...advice.Option) string
+	SameCommand func(nodes []string, options ...advice.Option) advice.Advice
 	// DryRun is set if the frontend approves nothing.
 	DryRun bool
 	// Limits is what the command does about ebb's store limits once it is approved.
@@ -64,7 +64,7 @@ type Reconciler struct {
 	// outcomes has an entry for each store of the command.
 	outcomes []Outcome
 	// approvalHint has the command that approves the plan of a dry run. It is printed if the dry run succeeds.
-	approvalHint string
+	approvalHint advice.Advice
 	restore      restoreWatch
 	// hasReleasedLimits is set once the store limits were reconciled for the end of an operation.
 	hasReleasedLimits bool

@@ -20,7 +20,7 @@ type advisor struct {
 	// clusterArgs and sshFlags select the cluster and the login. sameCommand is that of [Config].
 	clusterArgs advice.ClusterArgs
 	sshFlags    string
-	sameCommand func(nodes []string, options ...advice.Option) string
+	sameCommand func(nodes []string, options ...advice.Option) advice.Advice
 	// needsYes is set if a flag has approved the command, so that its repetition needs one too.
 	needsYes bool
 	// request is nil until the command has decided what it may do, and for a command without a job.
@@ -34,7 +34,7 @@ type refusalError struct {
 	reason string
 	// overrides are the values of --override that let the store continue. If there are none, hint has the way forward.
 	overrides []string
-	hint      string
+	hint      advice.Advice
 	// isProtected is set if a protection is the reason.
 	isProtected bool
 	// needsProof is set if an override selects a directory whose owner ebb has not verified yet.
@@ -77,14 +77,14 @@ func (a advisor) refusalOf(d job.StoreDecision) *refusalError {
 		return &refusalError{
 			kind:   failure.Refused,
 			reason: fmt.Sprintf("it is queued behind store %d in job %s", d.Behind.ID, d.Queue.ID),
-			hint:   fmt.Sprintf("to run the whole queue: %v", a.queueCommand(d)),
+			hint:   advice.New("to run the whole queue: %v", a.queueCommand(d)),
 		}
 
 	case len(d.Blockers) > 0:
 		e := newProtectedError(d.Blockers)
 		if a.isOverrideFutile(d) {
 			e.overrides = nil
-			e.hint = fmt.Sprintf("its node is in use; to see the store at that address: %v", advice.Display.On(a.clusterArgs))
+			e.hint = advice.New("its node is in use; to see the store at that address: %v", advice.Display.On(a.clusterArgs))
 		}
 
 		return e
@@ -144,9 +144,9 @@ func (a advisor) newStoppedError(stopper *job.StoreSpec, rest []string) *refusal
 		e.reason = fmt.Sprintf("%s cancelled %s, which stopped the job", c.Who(), stopper)
 	}
 
-	e.hint = fmt.Sprintf("to see when and why: %v", advice.Audit.On(a.clusterArgs))
+	e.hint = advice.New("to see when and why: %v", advice.Audit.On(a.clusterArgs))
 	if len(rest) > 0 {
-		e.hint = fmt.Sprintf("to continue without store %s: %s", stopper.Key(), a.repeatCommand(rest))
+		e.hint = advice.New("to continue without store %s: %s", stopper.Key(), a.repeatCommand(rest))
 	}
 
 	return e
@@ -154,7 +154,7 @@ func (a advisor) newStoppedError(stopper *job.StoreSpec, rest []string) *refusal
 
 // repeatCommand returns the command line with further options. Unless nodes is nil, it replaces the values of -N.
 // ebb resume accepts no such options, so it gets the command that created the job instead.
-func (a advisor) repeatCommand(nodes []string, options ...advice.Option) string {
+func (a advisor) repeatCommand(nodes []string, options ...advice.Option) advice.Advice {
 	if q := a.request; q != nil && q.Resumed != nil {
 		stores := lists.Where(q.Resumed.Spec.Stores, func(s job.StoreSpec) bool { return nodes == nil || slices.Contains(nodes, s.Key()) })
 
@@ -163,7 +163,7 @@ func (a advisor) repeatCommand(nodes []string, options ...advice.Option) string 
 			c = c.With(advice.AcceptRisk(risks...))
 		}
 
-		return c.With(options...).String()
+		return c.With(options...).Advice()
 	}
 
 	if a.needsYes {
@@ -174,15 +174,12 @@ func (a advisor) repeatCommand(nodes []string, options ...advice.Option) string 
 }
 
 // adviseOn returns the ways forward after refusals. One command has all overrides, and comes last.
-func (a advisor) adviseOn(refusals ...*refusalError) (hints []string) {
+func (a advisor) adviseOn(refusals ...*refusalError) (hints []advice.Advice) {
 	var overrides []string
 
 	for _, e := range refusals {
 		overrides = lists.AppendNew(overrides, e.overrides...)
-
-		if e.hint != "" {
-			hints = lists.AppendNew(hints, e.hint)
-		}
+		hints = advice.AppendNew(hints, e.hint)
 	}
 
 	purpose := "to override: "
@@ -191,7 +188,7 @@ func (a advisor) adviseOn(refusals ...*refusalError) (hints []string) {
 	}
 
 	if len(overrides) > 0 {
-		hints = append(hints, purpose+a.repeatCommand(nil, advice.Override(overrides...)))
+		hints = append(hints, advice.New("%s%v", purpose, a.repeatCommand(nil, advice.Override(overrides...))))
 	}
 
 	return hints
@@ -203,9 +200,9 @@ func (a advisor) describeDecision(q *JobRequest) (findings []finding.Finding) {
 
 	for _, d := range q.Decision.Stores {
 		store := &d.Entry
-		add := func(result finding.Result, summary, hint string) {
+		add := func(result finding.Result, summary string, hint advice.Advice) {
 			findings = append(findings, finding.Finding{
-				Name: "protection", Result: result, Stores: []cluster.StoreID{store.ID}, Summary: summary, Remediation: advice.Text(hint),
+				Name: "protection", Result: result, Stores: []cluster.StoreID{store.ID}, Summary: summary, Remediation: hint,
 			})
 		}
 
@@ -219,7 +216,7 @@ func (a advisor) describeDecision(q *JobRequest) (findings []finding.Finding) {
 		}
 
 		if len(d.Overridden) > 0 {
-			add(finding.Note, fmt.Sprintf("this plan overrides the protection of %s: %v", store, d.Overridden), "")
+			add(finding.Note, fmt.Sprintf("this plan overrides the protection of %s: %v", store, d.Overridden), advice.Advice{})
 		}
 
 		if kept := q.findFileProtections(store, asked.Store(store.ID, store.Node)); len(kept) > 0 {

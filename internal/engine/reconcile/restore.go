@@ -53,9 +53,9 @@ func (r *Reconciler) checkRestore(ctx context.Context) error {
 		return nil
 	}
 
-	text := fmt.Sprintf("PD was restored from a backup; waiting until scheduling is resumed with: %v", advice.PDResume.On(r.advisor.clusterArgs))
+	text := advice.New("PD was restored from a backup; waiting until scheduling is resumed with: %v", advice.PDResume.On(r.advisor.clusterArgs))
 	r.env.Warnf("%s", text)
-	r.shared.config.Frontend.Report(NeedsAttention{Text: text})
+	r.shared.config.Frontend.Report(NeedsAttention{Text: text.String()})
 
 	return nil
 }
@@ -119,14 +119,14 @@ func (p *Pass) HaltReturned(ctx context.Context, stores Stores) {
 	r.ledger.update(stores, func(s *Store) {
 		if s.isCancelled || !wasRestored {
 			r.ledger.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s),
-				advice.New("%v shows who cancelled it", advice.Audit.On(p.Session.ClusterArgs)).Line()))
+				"%v shows who cancelled it", advice.Audit.On(p.Session.ClusterArgs)))
 
 			return
 		}
 
 		s.Phase = job.Pending
 		r.ledger.haltLocked(s, failure.Partial.Wrap(errors.New(s.String()+" is Up since PD was restored from a backup"),
-			advice.New("to see which jobs the backup has, and how to resume them: %v", advice.Display.On(r.advisor.clusterArgs)).Line()))
+			"to see which jobs the backup has, and how to resume them: %v", advice.Display.On(r.advisor.clusterArgs)))
 	})
 }
 

@@ -80,7 +80,7 @@ func (a advisor) checkApprovedAt(records []cluster.Store, jobs *Jobs, j *job.Job
 
 		return failure.Refused.New(
 			fmt.Sprintf("resume job %s: the approval to force-remove %s has ended, because the store has sent a heartbeat since", j.ID, &s),
-			advice.New("if the store fails again, then review a new plan: %v", renewal).Line())
+			"if the store fails again, then review a new plan: %v", renewal)
 	}
 
 	return nil

@@ -47,7 +47,7 @@ func (r *Reconciler) handleResult(ctx context.Context, task Task, stores Stores,
 
 	case task.Mode == Optional:
 		if ctx.Err() == nil {
-			r.shared.warnOnce(reasonOf(err) + "; retrying")
+			r.shared.warnOnce("%s; retrying", reasonOf(err))
 		}
 
 	case ctx.Err() != nil, !r.mayRetry(stores):
@@ -155,14 +155,15 @@ func (l *ledger) fail(err error, stores Stores) {
 }
 
 func (l *ledger) showRemediation(err error) {
-	if hint := remediationOf(err); hint != "" {
+	if hint := remediationOf(err); !hint.IsZero() {
 		l.shared.env.Hintf("%s", hint)
 	}
 }
 
-func (sh *shared) warnOnce(text string) {
-	if _, shown := sh.warned.LoadOrStore(text, true); !shown {
-		sh.env.Warnf("%s", text)
+func (sh *shared) warnOnce(format string, args ...any) {
+	text := advice.New(format, args...)
+	if _, shown := sh.warned.LoadOrStore(text.String(), true); !shown {
+		sh.env.Notifier.Warn(text)
 	}
 }
 

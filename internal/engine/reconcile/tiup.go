@@ -67,7 +67,7 @@ func (p *Pass) AwaitTiup(ctx context.Context) error {
 		}
 
 		p.warnOfRestart(busy.Command)
-		p.Session.Env.ProgressOnce(fmt.Sprintf("waiting for %v to finish, until %s at the latest", busy.Command, deadline.Format("15:04")))
+		p.Session.Env.ProgressOnce("waiting for %v to finish, until %s at the latest", busy.Command, deadline.Format("15:04"))
 
 		if err := sh.env.Sleep(ctx, tiupPollInterval); err != nil {
 			return err
@@ -98,7 +98,7 @@ func (p *Pass) warnOfRestart(command tiup.Command) {
 	}
 
 	for _, s := range stores.Where(func(s Store) bool { return s.Node.Instance != nil }) {
-		p.WarnOnce(fmt.Sprintf("%v will fail if it restarts %s as a Tombstone store; %s", command, s, p.adviseOnRestart(s).Line()))
+		p.WarnOnce("%v will fail if it restarts %s as a Tombstone store; %s", command, s, p.adviseOnRestart(s))
 	}
 }
 

@@ -22,7 +22,7 @@ func ApplyWithoutPD(ctx context.Context, env *session.Env, frontend Frontend, pl
 	holder := state.NewHolder(plan.Command, env.Actor, env.PID, env.Now())
 
 	held, unlock, err := state.Lock(ctx, keys, state.ClusterLock, holder, env.Now, env.Sleep, func(other *state.Holder) {
-		env.ProgressOnce("waiting for " + other.Describe())
+		env.ProgressOnce("waiting for %s", other.Describe())
 	})
 	if err != nil {
 		return err

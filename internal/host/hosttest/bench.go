@@ -96,7 +96,7 @@ func NewBench(t *testing.T) *Bench {
 		Now:       func() time.Time { return b.Clock },
 		PDNow:     func() time.Time { return b.Clock },
 		Sleep:     b.sleep,
-		Notify:    func(string) {},
+		Notify:    func(string, ...any) {},
 	}
 
 	b.Owner = ownershiptest.Store{

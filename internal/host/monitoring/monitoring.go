@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/host"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
@@ -49,19 +50,19 @@ func HostTargets(t *topology.Topology, hostName string, units []string) (targets
 }
 
 // DescribeKeptNodes returns the reminder for nodes that have left t without an edit of Prometheus.
-func DescribeKeptNodes(t *topology.Topology) string {
-	return "Prometheus still scrapes the removed nodes; to remove them: " + regenerateCommand(t)
+func DescribeKeptNodes(t *topology.Topology) advice.Advice {
+	return advice.New("Prometheus still scrapes the removed nodes; to remove them: %v", regenerateCommand(t))
 }
 
 // regenerateCommand returns the command that writes the configuration of Prometheus from the topology.
-func regenerateCommand(t *topology.Topology) string {
-	return "tiup cluster reload " + cmp.Or(t.ClusterName, "<cluster-name>") + " -R prometheus"
+func regenerateCommand(t *topology.Topology) advice.Advice {
+	return advice.Run("tiup cluster reload " + cmp.Or(t.ClusterName, "<cluster-name>") + " -R prometheus")
 }
 
 // An Editor builds the steps of one plan. The steps can run concurrently.
 type Editor struct {
 	hostCluster *host.Cluster
-	warn        func(text string)
+	warnf       func(format string, args ...any)
 	// servers are those of the topology whose machines are not destroyed.
 	servers []*topology.Instance
 
@@ -72,17 +73,17 @@ type Editor struct {
 }
 
 // NewEditor returns an editor for the servers in the topology of site. It leaves out the servers on the hosts in
-// destroyed, and on those that an earlier command has recorded as destroyed. warn receives each failure.
-func NewEditor(hostCluster *host.Cluster, warn func(text string), destroyed ...string) *Editor {
-	e := &Editor{hostCluster: hostCluster, warn: warn, lock: semaphore.NewWeighted(1), failed: make(map[string]error)}
+// destroyed, and on those that an earlier command has recorded as destroyed. warnf receives each failure.
+func NewEditor(hostCluster *host.Cluster, warnf func(format string, args ...any), destroyed ...string) *Editor {
+	e := &Editor{hostCluster: hostCluster, warnf: warnf, lock: semaphore.NewWeighted(1), failed: make(map[string]error)}
 	topologies := []*topology.Topology{hostCluster.Topology}
 
 	for _, in := range hostCluster.Topology.WithRole(rolePrometheus) {
 		switch isItsHost := topology.SameHost(topologies, in.Host); {
 		case slices.ContainsFunc(destroyed, isItsHost):
 		case slices.ContainsFunc(hostCluster.Removed.DestroyedHosts(hostCluster.Snap.Stores), isItsHost):
-			warn(fmt.Sprintf("ebb does not update Prometheus %s, because its machine is recorded as destroyed; "+
-				"if it runs again: %s", in.ID, regenerateCommand(hostCluster.Topology)))
+			warnf("ebb does not update Prometheus %s, because its machine is recorded as destroyed; "+
+				"if it runs again: %s", in.ID, regenerateCommand(hostCluster.Topology))
 		default:
 			e.servers = append(e.servers, in)
 		}
@@ -113,7 +114,7 @@ func (e *Editor) Step(d *host.Deployment, targets []string) change.Step {
 		}
 
 		if err := d.CheckAddressFree(now.Stores, ""); err != nil {
-			return "", &change.SkipError{Reason: err.Error()}
+			return "", &change.SkipError{Reason: advice.Text(err.Error())}
 		}
 
 		return "", e.remove(ctx, targets)
@@ -131,7 +132,7 @@ func (e *Editor) RetrySteps(ctx context.Context) []change.Step {
 
 	stale, err := state.ReadStaleTargets(ctx, e.hostCluster.State)
 	if err != nil {
-		e.warn(fmt.Sprintf("could not check for targets to remove from Prometheus: %v", err))
+		e.warnf("could not check for targets to remove from Prometheus: %v", err)
 	}
 
 	targets := lists.Without(stale, e.isInUse)
@@ -148,7 +149,7 @@ func (e *Editor) RetrySteps(ctx context.Context) []change.Step {
 
 		free := lists.Without(targets, func(target string) bool { return e.isUsedByStore(target, now.Stores) })
 		if len(free) == 0 {
-			return "", &change.SkipError{Reason: "a new store uses " + strings.Join(targets, ", ")}
+			return "", &change.SkipError{Reason: advice.Text("a new store uses " + strings.Join(targets, ", "))}
 		}
 
 		return "", e.remove(ctx, free)
@@ -164,7 +165,7 @@ func (e *Editor) newStep(kind change.Kind, targets []string) change.Step {
 		Kind:   kind,
 		Text:   "remove " + object + ", and reload Prometheus",
 		Object: "the Prometheus " + humanize.PluralWord(len(targets), "target ", "targets ") + object,
-		Undo:   "with tiup cluster reload, while the node is in the topology",
+		Undo:   advice.Text("with tiup cluster reload, while the node is in the topology"),
 	}
 }
 
@@ -216,24 +217,24 @@ func (e *Editor) remove(ctx context.Context, targets []string) error {
 
 	if err == nil {
 		if err := state.DeleteStaleTargets(ctx, e.hostCluster.State, targets); err != nil {
-			e.warn(fmt.Sprintf("the next prune will check Prometheus again: %v", err))
+			e.warnf("the next prune will check Prometheus again: %v", err)
 		}
 
 		return nil
 	}
 
-	next := fmt.Sprintf("to retry: %v", e.hostCluster.PruneWith)
+	next := advice.New("to retry: %v", e.hostCluster.PruneWith)
 
 	switch {
 	case recordErr != nil:
-		next = fmt.Sprintf("remove them manually, because ebb cannot retry: %v", recordErr)
+		next = advice.New("remove them manually, because ebb cannot retry: %v", recordErr)
 	case errors.Is(err, errLayout):
-		next = fmt.Sprintf("to verify the result: %v", e.hostCluster.PruneWith)
+		next = advice.New("to verify the result: %v", e.hostCluster.PruneWith)
 	}
 
-	e.warn(fmt.Sprintf("Prometheus may still raise alerts for %s: %v; %s", strings.Join(targets, ", "), err, next))
+	e.warnf("Prometheus may still raise alerts for %s: %v; %s", strings.Join(targets, ", "), err, next)
 
-	return &change.SkipError{Reason: "Prometheus may still have the targets " + strings.Join(targets, ", ")}
+	return &change.SkipError{Reason: advice.Text("Prometheus may still have the targets " + strings.Join(targets, ", "))}
 }
 
 func (e *Editor) removeFromServers(ctx context.Context, targets []string) error {
@@ -258,14 +259,14 @@ func (e *Editor) removeFromServer(ctx context.Context, in *topology.Instance, ta
 		return nil
 
 	case errors.Is(err, errStopped):
-		e.hostCluster.Notify(fmt.Sprintf("Prometheus %s is stopped; the removal of %s applies at its next start",
-			in.ID, strings.Join(targets, ", ")))
+		e.hostCluster.Notify("Prometheus %s is stopped; the removal of %s applies at its next start",
+			in.ID, strings.Join(targets, ", "))
 
 		return nil
 
 	case errors.Is(err, errProtected): // a retry could not confirm it either
-		e.warn(fmt.Sprintf("ebb removed %s from Prometheus %s, but could not confirm the reload: %v; "+
-			"verify that its /targets page no longer lists them", strings.Join(targets, ", "), in.ID, errProtected))
+		e.warnf("ebb removed %s from Prometheus %s, but could not confirm the reload: %v; "+
+			"verify that its /targets page no longer lists them", strings.Join(targets, ", "), in.ID, errProtected)
 
 		return nil
 

@@ -238,8 +238,8 @@ func TestEditOfStoppedServerStays(t *testing.T) {
 		editor := NewEditor(&host.Cluster{
 			Topology: new(topology.Topology),
 			LogIn:    func(context.Context, string, bool) (host.Runner, error) { return localHost{in.DeployDir + "/bin"}, nil },
-			Notify:   func(text string) { note = text },
-		}, func(warning string) { t.Error(warning) })
+			Notify:   func(format string, args ...any) { note = fmt.Sprintf(format, args...) },
+		}, t.Errorf)
 
 		err := editor.removeFromServer(t.Context(), in, []string{"127.0.0.1:2"})
 		isEdited := readFile(t, configPath(in)) != loopbackConfig

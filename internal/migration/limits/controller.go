@@ -42,7 +42,7 @@ type Config struct {
 	// IsLeaderNew reports whether PD's leader is too new to have a heartbeat from every live store.
 	IsLeaderNew func(context.Context, *cluster.Snapshot) bool
 	// Warn shows a warning.
-	Warn func(text string)
+	Warn func(format string, args ...any)
 	// HasSchedulingService reports whether a microservice may schedule in place of PD's leader.
 	HasSchedulingService func(context.Context) bool
 	// OnlyLifts makes the controller lift the limits that are not desired, and set none.
@@ -200,7 +200,7 @@ func (c *Controller) reconcile(ctx context.Context) error {
 
 		if c.record.IsInvalid && round == 0 {
 			if err := c.liftInvalidForRepair(ctx); err != nil && ctx.Err() == nil {
-				c.config.Warn("could not check whether a store limit delays a repair: " + err.Error())
+				c.config.Warn("could not check whether a store limit delays a repair: %s", err)
 			}
 		}
 

@@ -2,6 +2,7 @@ package limits_test
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -129,7 +130,7 @@ func (w *world) start(id string, options ...func(*limits.Config)) *process {
 		},
 		IsLeaderNew:          func(context.Context, *cluster.Snapshot) bool { return w.isLeaderNew },
 		HasSchedulingService: func(context.Context) bool { return w.hasSchedulingService },
-		Warn:                 func(text string) { w.warnings = append(w.warnings, text) },
+		Warn:                 func(format string, args ...any) { w.warnings = append(w.warnings, fmt.Sprintf(format, args...)) },
 	}
 
 	for _, option := range options {

@@ -82,7 +82,7 @@ func (c *Controller) liftUnrecorded(ctx context.Context, snap *cluster.Snapshot)
 
 	stores := slices.Compact(lists.Map(s.inForce, func(w Written) cluster.StoreID { return w.Store }))
 	if len(stores) > 0 {
-		c.config.Warn("ebb cannot read the key " + recordKey + ", so it is lifting the lowered limits of " + cluster.StoresText(stores))
+		c.config.Warn("ebb cannot read the key %s, so it is lifting the lowered limits of %s", recordKey, cluster.StoresText(stores))
 	}
 
 	liftErrs := writeConcurrently(s.inForce, func(w Written) error { return c.lift(ctx, s, w) })

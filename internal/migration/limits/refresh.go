@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"ebb/internal/text/prose"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -59,8 +60,8 @@ func (c *Controller) refreshBuckets(ctx context.Context, s *State, lifted []Writ
 
 	if ids := slices.Sorted(maps.Keys(stores)); len(ids) > 0 {
 		slowest := slices.MinFunc(stale, func(a, b Written) int { return cmp.Compare(a.Rate, b.Rate) })
-		c.config.Warn(fmt.Sprintf("this PD version can keep applying the lifted limit of %s for up to %.0f min, which can delay repairs; "+
-			"a new PD leader applies it at once: pd-ctl member leader resign", cluster.StoresText(ids), 1/slowest.Rate))
+		c.config.Warn("this PD version can keep applying the lifted limit of %s for up to %.0f min, which can delay repairs; "+
+			"a new PD leader applies it at once: %v", cluster.StoresText(ids), 1/slowest.Rate, prose.Command("pd-ctl member leader resign"))
 	}
 
 	return nil

@@ -2,7 +2,6 @@ package display
 
 import (
 	"cmp"
-	"strings"
 	"testing"
 
 	"ebb/internal/analysis/advice"
@@ -49,7 +48,7 @@ func TestPruneIsAdvisedOnlyIfSafeAndNeeded(t *testing.T) {
 		test.inv.Topology = new(topology.Topology)
 		test.inv.Snapshot = cmp.Or(test.inv.Snapshot, clustertest.Snapshot(store))
 
-		if got := strings.Contains(test.inv.driftTemplate(test.node), "ebb prune"); got != test.want {
+		if got := test.inv.describeDriftOf(test.node, "").Recommends(advice.Prune); got != test.want {
 			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
 		}
 	}

@@ -39,7 +39,7 @@ type Listing struct {
 	// HasForecast is set if Zones includes a forecast.
 	HasForecast bool `json:"-"`
 	// Notes describe problems, scale-in progress, and differences between the topology and PD.
-	Notes []string `json:"notes"`
+	Notes []advice.Advice `json:"notes"`
 
 	// Replicas counts the Regions that lack live replicas. It is omitted if no store has failed.
 	Replicas *loss.Replicas `json:"replicas,omitempty"`

@@ -1,9 +1,7 @@
 package display
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
@@ -18,15 +16,15 @@ import (
 )
 
 // describeConditions returns a note for each problem that affects the stores.
-func (inv *Inventory) describeConditions() (notes []string) {
+func (inv *Inventory) describeConditions() (notes []advice.Advice) {
 	snap := liveness.WeighProcesses(inv.Snapshot, inv.Hosts)
 	if text := diagnose.DescribeUnconfirmed(snap, slices.Concat(inv.Probe.Unwritable, inv.Probe.TimedOut)); text != "" {
-		notes = append(notes, text)
+		notes = append(notes, advice.Text(text))
 	}
 
 	if slow := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }); len(slow) > 0 {
-		notes = append(notes, "PD reports slow writes on "+cluster.StoresText(cluster.StoreIDs(slow))+
-			": the cause can be overload or a hanging disk")
+		notes = append(notes, advice.Text("PD reports slow writes on "+cluster.StoresText(cluster.StoreIDs(slow))+
+			": the cause can be overload or a hanging disk"))
 	}
 
 	findings := diagnose.Check(inv.Snapshot, inv.ClusterArgs, diagnose.InvalidAddress, diagnose.PartitionedStore, diagnose.LowSpace)
@@ -35,34 +33,33 @@ func (inv *Inventory) describeConditions() (notes []string) {
 
 	for _, f := range slices.Concat(findings, processes) {
 		if f.Result == finding.Warning || f.Result == finding.Problem || f.Result == finding.Inconclusive && f.Stores != nil {
-			notes = append(notes, f.Summary)
+			notes = append(notes, advice.Text(f.Summary))
 		}
 	}
 
-	switch details := advice.Diagnose.On(inv.ClusterArgs).String(); {
+	switch details := advice.Diagnose.On(inv.ClusterArgs); {
 	case notes != nil:
-		notes[len(notes)-1] += ". Details: " + details
+		notes[len(notes)-1] = advice.New("%v. Details: %v", notes[len(notes)-1], details)
 	case inv.Replicas.IsLacking():
-		notes = append(notes, "for the cause of the missing replicas: "+details)
+		notes = append(notes, advice.New("for the cause of the missing replicas: %v", details))
 	}
 
 	for _, name := range inv.Probe.Unwritable {
-		notes = append(notes, "PD member "+name+" responds, but cannot write. "+
-			"Details: "+advice.PDHealth.On(inv.ClusterArgs).String())
+		notes = append(notes, advice.New("PD member %s responds, but cannot write. Details: %v", name, advice.PDHealth.On(inv.ClusterArgs)))
 	}
 
 	for _, name := range inv.Probe.Unreachable {
-		notes = append(notes, "ebb could not reach PD member "+name+", which PD shows as healthy. "+
-			"Details: "+advice.PDHealth.On(inv.ClusterArgs).String())
+		notes = append(notes, advice.New("ebb could not reach PD member %s, which PD shows as healthy. Details: %v",
+			name, advice.PDHealth.On(inv.ClusterArgs)))
 	}
 
 	if unasked := liveness.DescribeInspectionErrors(inv.Hosts); unasked != "" {
-		notes = append(notes, unasked)
+		notes = append(notes, advice.Text(unasked))
 	}
 
 	for _, s := range inv.Snapshot.Stores {
 		if early := inv.EarlyTombstones[s.ID]; early.Regions > 0 {
-			notes = append(notes, early.Sentence(&s)+"; "+early.Advice())
+			notes = append(notes, advice.Text(early.Sentence(&s)+"; "+early.Advice()))
 		}
 	}
 
@@ -70,7 +67,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 }
 
 // describeProgress returns the note on the running scale-ins.
-func (inv *Inventory) describeProgress() string {
+func (inv *Inventory) describeProgress() advice.Advice {
 	var stores []cluster.StoreID
 	for _, s := range inv.Leaving.Leaving() {
 		stores = append(stores, s.ID)
@@ -89,39 +86,37 @@ func (inv *Inventory) describeProgress() string {
 		action = advice.Diagnose
 	}
 
-	return fmt.Sprintf("scale-in of %s: %s. Details: %v", cluster.StoresText(stores), how, action.On(inv.ClusterArgs))
+	return advice.New("scale-in of %s: %s. Details: %v", cluster.StoresText(stores), how, action.On(inv.ClusterArgs))
 }
 
 // describeDrift returns one note for each kind of difference between the topology and PD.
-func (inv *Inventory) describeDrift() (notes []string) {
-	for _, nodes := range lists.Groups(inv.Match.All(), inv.driftTemplate) {
-		names := lists.Map(nodes, func(n topology.Node) string {
-			return n.Name()
-		})
+func (inv *Inventory) describeDrift() (notes []advice.Advice) {
+	kindOf := func(n topology.Node) string { return inv.describeDriftOf(n, "").String() }
 
-		note := strings.Replace(inv.driftTemplate(nodes[0]), "NODES", humanize.AbbreviateList(names), 1)
-		notes = append(notes, note)
+	for _, nodes := range lists.Groups(inv.Match.All(), kindOf) {
+		names := lists.Map(nodes, func(n topology.Node) string { return n.Name() })
+		notes = append(notes, inv.describeDriftOf(nodes[0], humanize.AbbreviateList(names)))
 	}
 
 	return notes
 }
 
-// driftTemplate describes how the topology and PD differ on a node, or returns "" if they agree. The
-// caller replaces NODES with the names of all nodes that share the template.
-func (inv *Inventory) driftTemplate(n topology.Node) string {
+// describeDriftOf describes how the topology and PD differ on a node, or returns the zero value if they agree. names
+// are those of all nodes with that difference.
+func (inv *Inventory) describeDriftOf(n topology.Node, names string) advice.Advice {
 	s, in := n.Store, n.Instance
 	marked := in != nil && in.Offline
 	byTiup := inv.Topology != nil && inv.Topology.Meta
 
 	switch {
 	case n.Ambiguous():
-		return "PD has several stores at one address: NODES. Specify them by store ID"
+		return advice.Text("PD has several stores at one address: " + names + ". Specify them by store ID")
 
 	case s == nil && marked && byTiup:
-		return "marked offline in the topology, but not in PD: NODES. This makes tiup cluster prune fail"
+		return advice.Text("marked offline in the topology, but not in PD: " + names + ". This makes tiup cluster prune fail")
 
 	case s == nil:
-		return "in the topology, but not in PD: NODES"
+		return advice.Text("in the topology, but not in PD: " + names)
 	}
 
 	early, wasRead := inv.EarlyTombstones[s.ID]
@@ -138,48 +133,49 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	case early.Regions > 0: // reported by describeConditions
 
 	case s.Gone() && !wasRead:
-		return "Tombstone, but ebb could not check that no Region has a peer there: NODES"
+		return advice.Text("Tombstone, but ebb could not check that no Region has a peer there: " + names)
 
 	case s.Gone() && awaitsTeardown, work.Rebuilds: // the job shows the next step
 
 	case in == nil && uncleaned:
-		return "host not cleaned yet: NODES. If it comes back: " + inv.formatRemoval(advice.Prune.On(inv.ClusterArgs), s)
+		return advice.New("host not cleaned yet: %s. If it comes back: %v", names, inv.adviseRemoval(advice.Prune.On(inv.ClusterArgs), s))
 
 	case in != nil && s.Gone():
-		return "Tombstone: NODES. To delete their data and services: " + inv.formatRemoval(advice.Prune.On(inv.ClusterArgs), s)
+		return advice.New("Tombstone: %s. To delete their data and services: %v", names, inv.adviseRemoval(advice.Prune.On(inv.ClusterArgs), s))
 
 	case in != nil && s.Leaving() && !marked && byTiup:
-		return "Offline in PD, but not marked offline in the topology: NODES. " +
-			"To add the mark: " + inv.formatRemoval(advice.ScaleIn.On(inv.ClusterArgs).WithNodes(n.Name()), s)
+		return advice.New("Offline in PD, but not marked offline in the topology: %s. "+
+			"To add the mark: %v", names, inv.adviseRemoval(advice.ScaleIn.On(inv.ClusterArgs).WithNodes(n.Name()), s))
 
 	case marked && !s.Leaving():
-		return "marked offline in the topology, but " + s.StateName + " in PD: NODES. " +
-			"To remove the mark: " + advice.CancelOffline.On(inv.ClusterArgs).WithNodes(n.Name()).String()
+		return advice.New("marked offline in the topology, but %s in PD: %s. "+
+			"To remove the mark: %v", s.StateName, names, advice.CancelOffline.On(inv.ClusterArgs).WithNodes(n.Name()))
 
 	case in != nil || inv.Topology == nil:
 
 	case !s.Gone():
-		return "in PD, but not in the topology: NODES"
+		return advice.Text("in PD, but not in the topology: " + names)
 
 	case record.Abandoned && topology.Successor(inv.Snapshot.Stores, s) == nil: // a new store can be using the disk
-		return "removed without deleting the files: NODES. PD lists such stores as Tombstone for 30 days; " +
-			"after that, nothing keeps their old data from rejoining, so erase it"
+		return advice.Text("removed without deleting the files: " + names + ". PD lists such stores as Tombstone for 30 days; " +
+			"after that, nothing keeps their old data from rejoining, so erase it")
 
 	case isRemoved:
-		return "removed, no action needed: NODES. PD lists such stores as Tombstone for 30 days"
+		return advice.Text("removed, no action needed: " + names + ". PD lists such stores as Tombstone for 30 days")
 
 	case topology.Successor(inv.Snapshot.Stores, s) == nil:
-		return "Tombstone in PD, but not in the topology: NODES. To clean up the host: " + inv.formatRemoval(advice.Prune.On(inv.ClusterArgs), s)
+		return advice.New("Tombstone in PD, but not in the topology: %s. To clean up the host: %v",
+			names, inv.adviseRemoval(advice.Prune.On(inv.ClusterArgs), s))
 	}
 
-	return ""
+	return advice.Advice{}
 }
 
-// formatRemoval returns a command that removes a store. A cancelled store gets a command of its own, with the override.
-func (inv *Inventory) formatRemoval(c advice.Command, s *cluster.Store) string {
+// adviseRemoval returns a command that removes a store. A cancelled store gets a command of its own, with the override.
+func (inv *Inventory) adviseRemoval(c advice.Command, s *cluster.Store) advice.Advice {
 	if len(inv.Works[s.ID].Cancellations) > 0 {
 		c = c.Action.On(c.ClusterArgs, s.ID)
 	}
 
-	return inv.Works.Recommend(c, advice.Command.Advice).String()
+	return inv.Works.Recommend(c, advice.Command.Advice)
 }

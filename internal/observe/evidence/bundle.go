@@ -37,7 +37,7 @@ func ReadBundle(path string) (*diagnose.Evidence, error) {
 	if err != nil {
 		return nil, failure.InvalidInput.Wrap(
 			fmt.Errorf("read bundle %s: %w", path, err),
-			"create one with "+advice.Diagnose.With(advice.Bundle("FILE")).String(),
+			"create one with %v", advice.Diagnose.With(advice.Bundle("FILE")),
 		)
 	}
 

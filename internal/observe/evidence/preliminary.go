@@ -26,7 +26,7 @@ const (
 // no fault. The lines recommend no change. report must be safe for concurrent use.
 //
 // It opens a connection with shorter timeouts and prints nothing else, so that it can run concurrently with a complete diagnosis.
-func ReportPreliminary(ctx context.Context, env session.Env, opts session.Options, report func(line string)) error {
+func ReportPreliminary(ctx context.Context, env session.Env, opts session.Options, report func(line advice.Advice)) error {
 	newPD := env.NewPD
 	env.Notifier, env.OnSlowPD = discardNotifier{}, nil
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
@@ -41,19 +41,19 @@ func ReportPreliminary(ctx context.Context, env session.Env, opts session.Option
 
 	reportProcess := func(id cluster.StoreID, p liveness.Process) {
 		if line := diagnose.DescribeProcess(id, p); line != "" && ctx.Err() == nil {
-			report(line)
+			report(advice.Text(line))
 		}
 	}
 
 	var mu sync.Mutex
 	label := "early result: "
 
-	reportFault := func(line string) {
+	reportFault := func(line advice.Advice) {
 		mu.Lock()
 		defer mu.Unlock()
 
 		if ctx.Err() == nil {
-			report(label + line)
+			report(advice.New("%s%v", label, line))
 			label = "also: "
 		}
 	}
@@ -64,7 +64,7 @@ func ReportPreliminary(ctx context.Context, env session.Env, opts session.Option
 
 	wg.Go(func() {
 		if line := probe.DescribePDOutage(ctx, sess); line != "" {
-			reportFault(line + "; details: " + advice.PDHealth.On(sess.ClusterArgs).String())
+			reportFault(advice.New("%s; details: %v", line, advice.PDHealth.On(sess.ClusterArgs)))
 		}
 	})
 
@@ -73,7 +73,7 @@ func ReportPreliminary(ctx context.Context, env session.Env, opts session.Option
 
 // reportFaultyStores reports the faults of stores that PD shows, and then inspects the hosts.
 func reportFaultyStores(
-	ctx context.Context, sess *session.Session, report func(line string), reportProcess func(cluster.StoreID, liveness.Process),
+	ctx context.Context, sess *session.Session, report func(line advice.Advice), reportProcess func(cluster.StoreID, liveness.Process),
 ) error {
 	snap, isComplete, err := sess.PreliminarySnapshot(ctx)
 	if err != nil {
@@ -81,12 +81,12 @@ func reportFaultyStores(
 	}
 
 	if !isComplete {
-		report("the PD leader is new and has not yet received heartbeats from all stores")
+		report(advice.Text("the PD leader is new and has not yet received heartbeats from all stores"))
 		return nil
 	}
 
 	for _, line := range diagnosePreliminary(ctx, sess, snap) {
-		report(line)
+		report(advice.Text(line))
 	}
 
 	probe.StreamSilentStores(ctx, sess, snap, reportProcess)
@@ -113,13 +113,13 @@ func diagnosePreliminary(ctx context.Context, sess *session.Session, snap *clust
 // discardNotifier is a Notifier that shows nothing.
 type discardNotifier struct{}
 
-func (discardNotifier) Progress(string, bool) {}
-func (discardNotifier) Note(string)           {}
-func (discardNotifier) Warn(string)           {}
-func (discardNotifier) Hint(string)           {}
+func (discardNotifier) Progress(advice.Advice, bool) {}
+func (discardNotifier) Note(advice.Advice)           {}
+func (discardNotifier) Warn(advice.Advice)           {}
+func (discardNotifier) Hint(advice.Advice)           {}
 
-func (discardNotifier) Activity(string)                         {}
-func (discardNotifier) Conclude(session.ConclusionPart, string) {}
+func (discardNotifier) Activity(string)                                {}
+func (discardNotifier) Conclude(session.ConclusionPart, advice.Advice) {}
 
 func (discardNotifier) StartRegionScan() (update func(regions int), done func()) {
 	return func(int) {}, func() {}

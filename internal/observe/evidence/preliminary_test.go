@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/session"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
@@ -86,7 +87,7 @@ func TestPreliminaryReportsPDOutage(t *testing.T) {
 				}
 
 				// The snapshot fails in some of the cases.
-				_ = ReportPreliminary(t.Context(), env, opts, func(line string) { got = append(got, line) })
+				_ = ReportPreliminary(t.Context(), env, opts, func(line advice.Advice) { got = append(got, line.String()) })
 
 				if !slices.Equal(got, want) {
 					t.Errorf("got %q, want %q", got, want)
@@ -113,7 +114,7 @@ func TestPreliminaryIgnoresDroppedWrite(t *testing.T) {
 
 		opts := session.Options{PDEndpoints: pd.URLs()}
 
-		err := ReportPreliminary(t.Context(), env, opts, func(line string) { t.Errorf("reported %q", line) })
+		err := ReportPreliminary(t.Context(), env, opts, func(line advice.Advice) { t.Errorf("reported %q", line) })
 		if err != nil || !isDropped.Load() {
 			t.Errorf("error: %v; a write was dropped: %t", err, isDropped.Load())
 		}

@@ -29,7 +29,7 @@ func ReadRegion(ctx context.Context, sess *session.Session, id cluster.RegionID)
 	case err != nil || ok:
 	case sess.Snap.Store(cluster.StoreID(id)) != nil: // stores and Regions share one ID space
 		err = failure.InvalidInput.New("this is a store ID, not a Region ID",
-			advice.Diagnose.On(sess.ClusterArgs, cluster.StoreID(id)).String())
+			"%v", advice.Diagnose.On(sess.ClusterArgs, cluster.StoreID(id)))
 	default:
 		err = failure.Inconclusive.New("not found in PD",
 			"it may have been merged into another Region; if the PD leader has just changed, retry in a minute")

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/machine"
 	"ebb/internal/engine/job"
@@ -107,7 +108,7 @@ func (r *removal) isDead(ctx context.Context, m *Machines) bool {
 
 // describeEmptied returns the messages about the machines that have no store left, and advises how to remove
 // their nodes.
-func (r *removal) describeEmptied(ctx context.Context, emptied *Machines) (messages []string) {
+func (r *removal) describeEmptied(ctx context.Context, emptied *Machines) (messages []advice.Advice) {
 	if len(emptied.Hosts) == 0 {
 		return nil
 	}
@@ -117,22 +118,22 @@ func (r *removal) describeEmptied(ctx context.Context, emptied *Machines) (messa
 	for _, name := range emptied.Hosts {
 		if m := l.find(name); r.isDead(ctx, m) {
 			hasDead = true
-			messages = append(messages, "the topology still has nodes on the lost machine "+name+": "+m.DescribeServices())
+			messages = append(messages, advice.Text("the topology still has nodes on the lost machine "+name+": "+m.DescribeServices()))
 		} else {
-			messages = append(messages, "do not power off "+name+" yet; it still runs "+m.DescribeServices())
+			messages = append(messages, advice.Text("do not power off "+name+" yet; it still runs "+m.DescribeServices()))
 		}
 	}
 
 	c := Components(ctx, r.sess, r.sess.Snap, emptied)
 
 	for _, risk := range c.RemovalRisks(hasDead) {
-		messages = append(messages, "tiup does not check this: "+risk)
+		messages = append(messages, advice.New("tiup does not check this: %v", risk))
 	}
 
 	r.sess.Env.NextStepf("to remove the remaining nodes: %s", machine.RemoveCommand(c.Name, emptied.ServiceIDs(), hasDead))
 
 	if !hasDead && hasDownNodeElsewhere(r.sess, c, emptied) {
-		messages = append(messages, "other nodes of the cluster are down; if one of their hosts is dead, tiup needs --force")
+		messages = append(messages, advice.Text("other nodes of the cluster are down; if one of their hosts is dead, tiup needs --force"))
 	}
 
 	return messages
@@ -154,14 +155,14 @@ func hasDownNodeElsewhere(sess *session.Session, c *machine.Cluster, m *Machines
 }
 
 // describeOccupied returns a message for each machine that still has a store.
-func (r *removal) describeOccupied(ctx context.Context, machines []*Machines) []string {
-	return lists.Map(machines, func(m *Machines) string {
+func (r *removal) describeOccupied(ctx context.Context, machines []*Machines) []advice.Advice {
+	return lists.Map(machines, func(m *Machines) advice.Advice {
 		remaining := strings.TrimPrefix(m.DescribeServices()+", "+cluster.StoresText(m.Stores), ", ")
 
 		if r.isDead(ctx, m) {
-			return "the cluster still has nodes on the lost machine " + m.Hosts[0] + ": " + remaining + "; remove the stores first"
+			return advice.Text("the cluster still has nodes on the lost machine " + m.Hosts[0] + ": " + remaining + "; remove the stores first")
 		}
 
-		return "do not power off " + m.Hosts[0] + " yet; it still runs " + remaining
+		return advice.Text("do not power off " + m.Hosts[0] + " yet; it still runs " + remaining)
 	})
 }

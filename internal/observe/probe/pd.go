@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/failure"
 	"ebb/internal/host"
@@ -168,13 +169,13 @@ func PDMember(ctx context.Context, sess *session.Session, m cluster.Member) pdhe
 
 	if p.Endpoint == "" {
 		p.State, p.IsConfirmed = pdhealth.Unreachable, true
-		p.Fix = fmt.Sprint("if it never started, remove it: pd-ctl member delete id ", m.ID)
+		p.Fix = advice.New("if it never started, remove it: %v %d", advice.Run("pd-ctl member delete id"), m.ID)
 
 		return p
 	}
 
 	p.Address = nodeAddress(sess.Topology, p.Endpoint)
-	p.Fix = "check the disk and the PD process of " + p.Address + ", then restart PD there"
+	p.Fix = advice.Text("check the disk and the PD process of " + p.Address + ", then restart PD there")
 
 	if p.State != pdhealth.Unreachable && p.State != pdhealth.Untested {
 		p.Quota, _ = sess.PD.Etcd(p.Endpoint).Quota(ctx) // an unknown quota is shown as such
@@ -183,20 +184,20 @@ func PDMember(ctx context.Context, sess *session.Session, m cluster.Member) pdhe
 
 	switch port := sess.ProbePort(context.WithoutCancel(ctx), p.Address); {
 	case port == host.PortClosed:
-		p.State, p.Error, p.Fix = pdhealth.Down, "its port refuses connections", "start PD on "+p.Address
+		p.State, p.Error, p.Fix = pdhealth.Down, "its port refuses connections", advice.Text("start PD on "+p.Address)
 
 		if sess.Topology != nil && sess.Topology.ClusterName != "" {
-			p.Fix = shellword.Join("tiup", "cluster", "start", sess.Topology.ClusterName, "-N", p.Address)
+			p.Fix = advice.Run(shellword.Join("tiup", "cluster", "start", sess.Topology.ClusterName, "-N", p.Address))
 		}
 
 	case port != host.PortOpen:
-		p.Error, p.Fix = "its host does not respond", "check the host of "+p.Address+", and the network to it"
+		p.Error, p.Fix = "its host does not respond", advice.Text("check the host of "+p.Address+", and the network to it")
 
 	case isTimeout(err):
 		p.State, p.Error = pdhealth.NoResponse, "its port is open, but PD does not respond"
 
 	default:
-		p.State, p.Fix = pdhealth.Untested, strings.Join(failure.Hints(err), "; ")
+		p.State, p.Fix = pdhealth.Untested, advice.Join(failure.Hints(err), "; ")
 	}
 
 	return p

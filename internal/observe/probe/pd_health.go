@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/machine"
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/session"
@@ -102,15 +103,17 @@ func adviseOnDestroyedMembers(ctx context.Context, sess *session.Session, h *pdh
 		}
 
 		name := cluster.HostOf(node)
-		if !slices.Contains(failed, m) || node == "" || !isDestroyed(name) {
+		hasFailed := slices.ContainsFunc(failed, func(p pdhealth.Probe) bool { return p.Endpoint == m.Endpoint && p.Name == m.Name })
+
+		if !hasFailed || node == "" || !isDestroyed(name) {
 			continue
 		}
 
 		nodes := lists.AppendNew(newLocator(ctx, sess, new(cluster.Snapshot)).find(name).ServiceIDs(), node)
 		h.Members[i].IsConfirmed = true
 		h.Members[i].Error += "; its machine is recorded as destroyed"
-		h.Members[i].Fix = "add a PD member on another machine, and remove the nodes of " + name + ": " +
-			machine.RemoveCommand(t.ClusterName, nodes, true)
+		h.Members[i].Fix = advice.New("add a PD member on another machine, and remove the nodes of %s: %v",
+			name, machine.RemoveCommand(t.ClusterName, nodes, true))
 	}
 }
 

@@ -148,7 +148,7 @@ func (c *canceller) reportLate(ctx context.Context, r *reconcile.Reconciler) err
 		r.NoteUnreached(s.Spec(job.Cancelled), errs[len(errs)-1])
 	}
 
-	return failure.Partial.Wrap(errors.Join(errs...), adviseReuse(r.Session()).Line())
+	return failure.Partial.Wrap(errors.Join(errs...), "%v", adviseReuse(r.Session()))
 }
 
 // unstoredError names the jobs that may continue.
@@ -274,7 +274,7 @@ func (c *canceller) plan(ctx context.Context, p *reconcile.Pass, jobs *reconcile
 
 	req := evidence.NewRequest(ctx, sess, returning)
 	if err := checkUnmarkable(ctx, sess, &req); err != nil {
-		p.WarnOnce(fmt.Sprintf("%v: the offline mark stays in the topology; run the same command again to remove it", err))
+		p.WarnOnce("%v: the offline mark stays in the topology; run the same command again to remove it", err)
 		req.Topology = ""
 	}
 
@@ -417,7 +417,7 @@ func (c *canceller) planWithdrawals(p *reconcile.Pass, jobs *reconcile.Jobs) (st
 				Object:  object,
 				Do: func(context.Context) (string, error) {
 					if c.unstored != nil {
-						return "", &change.SkipError{Reason: c.unstored.Error()} // the next steps still set the stores Up
+						return "", &change.SkipError{Reason: advice.Text(c.unstored.Error())} // the next steps still set the stores Up
 					}
 
 					return "", nil

@@ -48,7 +48,7 @@ func buildPlan(
 			Kind:    change.StepSetUp,
 			StoreID: s.ID,
 			Done:    s.State == cluster.Up,
-			Undo:    p.Command(advice.ScaleIn).String(),
+			Undo:    p.Command(advice.ScaleIn).Advice(),
 			Text:    fmt.Sprintf("set %s Up; it will keep its remaining Regions", s.Name()),
 			Do:      change.StepFunc(req.PD.SetStoreUp, s.ID),
 		})

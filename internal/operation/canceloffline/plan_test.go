@@ -116,7 +116,7 @@ func TestCancelRefuses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			plan := buildPlan(clustertest.Snapshot(clustertest.TiKV(1), clustertest.TiKV(4, edit)), nil, plantest.Request(4), none)
 			var refused *change.RefusedError
-			if err := plan.Err(); !errors.As(err, &refused) || refused.Hint() == "" {
+			if err := plan.Err(); !errors.As(err, &refused) || refused.Hint().IsZero() {
 				t.Errorf("Err() = %v", err)
 			}
 		})

@@ -248,12 +248,12 @@ func earlyTombstoneError(sess *session.Session, w *progress.StoreWatch) error {
 		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
 
 		return failure.Refused.Wrap(err,
-			advice.New("keep its data; %v shows what to do with each peer", advice.Orphans.On(sess.ClusterArgs)).Line())
+			"keep its data; %v shows what to do with each peer", advice.Orphans.On(sess.ClusterArgs))
 	}
 
 	err := errors.New(w.Remaining.Sentence(&cluster.Store{ID: w.ID, Address: w.Address}))
 
-	return failure.Refused.Wrap(err, w.Remaining.Advice())
+	return failure.Refused.Wrap(err, "%s", w.Remaining.Advice())
 }
 
 // maxElections is how many leaders PD may have in a row while the stores stand still.
@@ -283,7 +283,7 @@ func (m *Monitor) checkLeaderIsStable(ctx context.Context, sess *session.Session
 	}
 
 	return failure.Unreachable.New("the PD leader keeps changing",
-		advice.New("to find the cause: %v", advice.PDHealth.On(sess.ClusterArgs)).Line())
+		"to find the cause: %v", advice.PDHealth.On(sess.ClusterArgs))
 }
 
 const (

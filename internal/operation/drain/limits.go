@@ -2,7 +2,6 @@ package drain
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -95,7 +94,7 @@ func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 	case t.record == nil:
 		return reconcile.Wait(limits.Interval)
 	case len(paused) > 0:
-		p.Session.Env.ProgressOnce(fmt.Sprintf("%s is queued, and %s", paused[0], t.record.Settings[paused[0].ID].DescribePause(t.readAt)))
+		p.Session.Env.ProgressOnce("%s is queued, and %s", paused[0], t.record.Settings[paused[0].ID].DescribePause(t.readAt))
 		return reconcile.Wait(limits.Interval)
 	case len(t.record.Settings) > 0, len(cordoned) > 0:
 		return reconcile.Done().After(limits.Interval)

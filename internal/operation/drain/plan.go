@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
@@ -55,7 +56,7 @@ func stopEvictingDroppedStore(id cluster.StoreID, pd change.PDClient) change.Ste
 		Text:    fmt.Sprintf("remove store %d from the evict-leader scheduler", id),
 		Do: func(ctx context.Context) (string, error) {
 			if err := pd.RemoveEvictLeader(ctx, id); err != nil {
-				return "", &change.SkipError{Reason: fmt.Sprintf("store %d stays in the evict-leader scheduler: %v", id, err)}
+				return "", &change.SkipError{Reason: advice.New("store %d stays in the evict-leader scheduler: %v", id, err)}
 			}
 
 			return "", nil

@@ -53,7 +53,7 @@ func PlanSpeed(sess *session.Session, plan *change.Plan, forecast *placement.For
 	}
 
 	if speed != job.DefaultSpeed {
-		plan.View.Speed = text
+		plan.View.Speed = advice.Text(text)
 	}
 }
 
@@ -154,8 +154,8 @@ func (t *Tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 	case diagnosed == nil:
 		return errors.New("could not set the speed: the target stores are not known yet")
 	case t.isTakenBy(own.Speed()):
-		p.Session.Env.ProgressOnce(fmt.Sprintf("%s is already controlling the speed; this command will take over when that run ends, or after: %v",
-			own.Speed().Actor, advice.Tune.On(p.Session.ClusterArgs).With(advice.Speed("default"))))
+		p.Session.Env.ProgressOnce("%s is already controlling the speed; this command will take over when that run ends, or after: %v",
+			own.Speed().Actor, advice.Tune.On(p.Session.ClusterArgs).With(advice.Speed("default")))
 		t.wish, t.pace = nil, tune.NewPace(t.decidedAt)
 		_ = p.Wish(ctx, func(run *limits.ProcessWishes) { run.Speed = nil }) // it warns, and retries
 	default:

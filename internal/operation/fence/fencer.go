@@ -150,7 +150,7 @@ func (f *Store) runStep(ctx context.Context) (note string, err error) {
 
 	case f.isCleared():
 		err = &change.SkipError{
-			Reason: fmt.Sprintf("store %d was not fenced and may still be running (risk accepted)", f.StoreID),
+			Reason: advice.New("store %d was not fenced and may still be running (risk accepted)", f.StoreID),
 		}
 
 	default:
@@ -158,9 +158,9 @@ func (f *Store) runStep(ctx context.Context) (note string, err error) {
 
 		switch isSilent := !f.lastHeartbeat.IsZero(); {
 		case isSilent && !all.Fallback.IsZero(): // its host is the obstacle
-			err = &change.PersistentError{Err: err, Remediation: advice.OneOf(all.Fallback, advice.FromError(err, advice.Advice{})).Line()}
+			err = &change.PersistentError{Err: err, Remediation: advice.OneOf(all.Fallback, advice.FromError(err, advice.Advice{}))}
 		case !isSilent && f.verdict == Alive: // a repetition would be refused
-			err = &change.PersistentError{Err: err, Remediation: advice.FromError(err, advice.Text("leave the store running")).Line()}
+			err = &change.PersistentError{Err: err, Remediation: advice.FromError(err, advice.Text("leave the store running"))}
 		}
 	}
 

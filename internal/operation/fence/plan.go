@@ -216,9 +216,8 @@ func (f *Store) step() change.Step {
 
 		s.Host = f.SSHAddress
 		s.Text += ": stop, disable and mask " + f.Instance.Unit + " on " + f.SSHAddress
-		s.Undo = fmt.Sprintf("on %s: %s unmask %s && mv %s.ebb-fenced %[4]s && "+
-			"%[2]s daemon-reload && %[2]s enable --now %[3]s",
-			f.SSHAddress, ctl, f.Instance.Unit, file)
+		s.Undo = advice.New("on %s: %v", f.SSHAddress, advice.Run(fmt.Sprintf(
+			"%[1]s unmask %[2]s && mv %[3]s.ebb-fenced %[3]s && %[1]s daemon-reload && %[1]s enable --now %[2]s", ctl, f.Instance.Unit, file)))
 	}
 
 	if hook := f.fencer.Hook; hook != "" {

@@ -72,7 +72,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	for _, n := range nodes {
 		if r.Session().Snap.Store(n.Store.ID) == nil {
 			return failure.Refused.Wrap(fmt.Errorf("force-remove %s: PD no longer has a record of it", n.Store),
-				advice.New("to clean up: %v", advice.Prune.On(r.Session().ClusterArgs, n.Store.ID)).Line())
+				"to clean up: %v", advice.Prune.On(r.Session().ClusterArgs, n.Store.ID))
 		}
 	}
 
@@ -202,12 +202,12 @@ func checkVotersKnown(ctx context.Context, sess *session.Session) error {
 	stats, err := sess.PD.RegionStats(ctx)
 	if err != nil {
 		return failure.Inconclusive.Wrap(
-			fmt.Errorf("%s, and ebb could not count the peers of all Regions: %w; nothing was changed", unknown, err), hint)
+			fmt.Errorf("%s, and ebb could not count the peers of all Regions: %w; nothing was changed", unknown, err), "%v", hint)
 	}
 
 	for id, peers := range stats.PeerCount {
 		if peers > 0 && sess.Snap.Store(id) == nil {
-			return failure.Refused.New(unknown+", and Regions have peers on a store that is unknown to PD; nothing was changed", hint)
+			return failure.Refused.New(unknown+", and Regions have peers on a store that is unknown to PD; nothing was changed", "%v", hint)
 		}
 	}
 

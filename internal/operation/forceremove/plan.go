@@ -232,7 +232,7 @@ func (p *planner) advance(pass *reconcile.Pass) {
 	pass.Advance(job.Offline, pass.Stores)
 
 	for _, one := range lists.Where(p.all, (*fence.Store).IsReplaced) {
-		p.cluster.Notify(one.Address + " is free: the new TiKV at this address will join when it next starts, within 15 s")
+		p.cluster.Notify("%s is free: the new TiKV at this address will join when it next starts, within 15 s", one.Address)
 	}
 }
 

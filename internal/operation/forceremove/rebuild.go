@@ -117,7 +117,7 @@ func checkRebuildable(sess *session.Session, nodes []topology.Node) error {
 		return failure.InvalidInput.New("--rebuild takes one store", "rebuild the stores one after the other")
 
 	case n.Store.Engine() != cluster.TiKV:
-		return failure.Refused.New(fmt.Sprintf("rebuild %s: it is not a TiKV store", n.Store), advice.ReplaceTiFlash(sess.ClusterArgs, n.Store.ID).Line())
+		return failure.Refused.New(fmt.Sprintf("rebuild %s: it is not a TiKV store", n.Store), "%v", advice.ReplaceTiFlash(sess.ClusterArgs, n.Store.ID))
 
 	case sess.Topology == nil:
 		return failure.InvalidInput.New("--rebuild needs the topology", "specify the name of the cluster, or -t FILE")
@@ -296,7 +296,7 @@ func (b *rebuild) checkFindings(findings []finding.Finding) error {
 		return nil
 	}
 
-	return failure.AddHint(failure.Refused.New("the rebuild has stopped: "+findings[i].Summary, findings[i].Remediation.Line()), b.resume.Line())
+	return failure.AddHint(failure.Refused.New("the rebuild has stopped: "+findings[i].Summary, "%v", findings[i].Remediation), "%v", b.resume)
 }
 
 func (b *rebuild) dueForStart(stores reconcile.Stores) reconcile.Stores {
@@ -387,7 +387,7 @@ func (b *rebuild) awaitSuccessor(ctx context.Context, sess *session.Session, old
 	err := failure.Partial.New(fmt.Sprintf("no new store has registered at %s and sent a heartbeat within %v", old.Address, registrationTimeout),
 		"check the end of tikv.log and tikv_stderr.log on its host")
 
-	return nil, failure.AddHint(err, b.resume.Line())
+	return nil, failure.AddHint(err, "%v", b.resume)
 }
 
 func (b *rebuild) dueForFinish(stores reconcile.Stores) reconcile.Stores {

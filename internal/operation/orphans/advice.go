@@ -8,8 +8,9 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// advise returns an alternative to removing an orphan, with the ebb command where there is one.
-func (s *Survey) advise(o *operators.Orphan) advice.Advice {
+// Advise returns an alternative to removing the orphans of a tally, with the ebb command for the first where there is one.
+func (s *Survey) Advise(t operators.Tally) advice.Advice {
+	o := s.Report.Orphans[slices.IndexFunc(s.Report.Orphans, func(o operators.Orphan) bool { return o.Reason == t.Reason })]
 	clusterArgs, region := s.applyCommand.ClusterArgs, o.RegionID.String()
 	apply := advice.OrphansApply.On(clusterArgs).With(s.applyCommand.Options...)
 	takeOut := advice.New("scale in the store: %v", advice.CheckScaleIn(clusterArgs, o.StoreID))
@@ -31,7 +32,7 @@ func (s *Survey) advise(o *operators.Orphan) advice.Advice {
 	case operators.ReasonProcessRuns:
 		return advice.New("restart its process, so that it registers with PD again; then %v", takeOut)
 	case operators.ReasonInTopology:
-		return advice.Text(s.sess.AdviseOnUnregistered(&s.unregistered[0]))
+		return s.sess.AdviseOnUnregistered(&s.unregistered[0])
 	}
 
 	return advice.Text(o.Remediation)

@@ -24,7 +24,8 @@ func TestAdviceKeepsTheOptions(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		got := s.advise(&operators.Orphan{Decision: operators.Decision{Reason: operators.ReasonPDRepairs}}).Line()
+		s.Report.Orphans = []operators.Orphan{{Decision: operators.Decision{Reason: operators.ReasonPDRepairs}}}
+		got := s.Advise(operators.Tallies(s.Report.Orphans)[0]).Line()
 
 		want := advice.OrphansApply.With(test.want...).With(advice.IncludeWait).String()
 		if !strings.HasSuffix(got, want) {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -46,6 +47,8 @@ type Plan struct {
 	Kept    []operators.Orphan `json:"-"`
 	// Consequences is a paragraph on the effects of the removal.
 	Consequences string `json:"-"`
+	// Advise is [Survey.Advise], for the kept peers.
+	Advise func(operators.Tally) advice.Advice `json:"-"`
 }
 
 // Remove finds the orphans, asks for confirmation, and removes those that are safe to remove. It checks each
@@ -119,7 +122,7 @@ func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int
 }
 
 func (s *Survey) planRemoval(includeWait bool) Plan {
-	plan := Plan{Plan: change.NewPlan(OpApply, s.sess.Snap), Consequences: s.describeConsequences()}
+	plan := Plan{Plan: change.NewPlan(OpApply, s.sess.Snap), Consequences: s.describeConsequences(), Advise: s.Advise}
 	plan.Concurrency = concurrentRemovals
 	plan.View.Activity = "removing the orphan peers"
 
@@ -127,7 +130,6 @@ func (s *Survey) planRemoval(includeWait bool) Plan {
 
 	for _, o := range s.Report.Orphans {
 		if o.Verdict == operators.Safe || o.Verdict == operators.Wait && includeWait {
-			o.Remediation = "" // the alternatives to a removal
 			plan.Removed = append(plan.Removed, o)
 			plan.Add(newRemovalStep(o, rm))
 		} else {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/plan/change"
 	"ebb/operators"
 	"ebb/pdclient/cluster"
@@ -31,7 +32,7 @@ func newRemovalStep(o operators.Orphan, pd operators.Remover) change.Step {
 			removal, err = o.PrepareRemoval(ctx, pd)
 
 			if kept, ok := errors.AsType[*operators.KeptError](err); ok {
-				return &change.SkipError{Reason: kept.Text}
+				return &change.SkipError{Reason: advice.Text(kept.Text)}
 			}
 
 			if unread, ok := errors.AsType[*operators.ClusterReadError](err); ok {

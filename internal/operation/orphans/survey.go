@@ -117,10 +117,6 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 	s.probeStores(ctx)
 
 	orphans := s.evaluator.Orphans(regions)
-	for i := range orphans {
-		orphans[i].Remediation = s.advise(&orphans[i]).Line()
-	}
-
 	s.warnOfRejoining(orphans)
 
 	s.Report = Listing{
@@ -176,7 +172,7 @@ func (s *Survey) selectStores() error {
 		if store := s.sess.Snap.Store(id); !store.Gone() {
 			return failure.InvalidInput.New(
 				fmt.Sprintf("%v: the store is %s in PD, so its peers are not orphans", advice.OnlyStore(id), store.StateName),
-				fmt.Sprintf("scale it in: %v", advice.CheckScaleIn(s.sess.ClusterArgs, id)))
+				"scale it in: %v", advice.CheckScaleIn(s.sess.ClusterArgs, id))
 		}
 
 		s.applyCommand = s.applyCommand.With(advice.OnlyStore(id))
@@ -310,12 +306,12 @@ func (s *Survey) CheckEmpty(text string) error {
 		return nil
 	}
 
-	hint := "to remove the safe peers: " + s.applyCommand.String()
+	hint := advice.New("to remove the safe peers: %v", s.applyCommand)
 	if first := operators.Tallies(s.Report.Orphans)[0]; first.Verdict != operators.Safe {
-		hint = first.Text + ": " + first.Remediation
+		hint = advice.New("%s: %v", first.Text, s.Advise(first))
 	}
 
-	return failure.Refused.New(text, hint)
+	return failure.Refused.New(text, "%v", hint)
 }
 
 // NoneSafeError is [Survey.CheckEmpty] for a caller that has found no orphan to remove.

@@ -94,8 +94,8 @@ func (p *planner) waitForStableCounts(ctx context.Context) error {
 			break
 		}
 
-		p.Cluster.Notify(fmt.Sprintf("PD reports no leader for %s; waiting %s in case the PD leader has just changed",
-			humanize.Plural(n, "Region"), regionReportDelay))
+		p.Cluster.Notify("PD reports no leader for %s; waiting %s in case the PD leader has just changed",
+			humanize.Plural(n, "Region"), regionReportDelay)
 
 		wait = regionReportDelay
 	}

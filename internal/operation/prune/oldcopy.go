@@ -80,7 +80,7 @@ func (td *teardown) ownOldCopy() []string {
 // warnOfOldCopies returns a warning for each old copy, for the plan and for the result.
 func (td *teardown) warnOfOldCopies() []finding.Finding {
 	return lists.Map(td.oldCopies, func(c oldCopy) finding.Finding {
-		next := fmt.Sprintf("keep the old data until store %d is Tombstone, and no Region has a peer on it", c.storeID)
+		next := advice.New("keep the old data until store %d is Tombstone, and no Region has a peer on it", c.storeID)
 		if c.isUnneeded {
 			next = advice.DeleteOldCopy(c.storeID, td.Instance.ManageHost, c.dirs)
 		}
@@ -91,7 +91,7 @@ func (td *teardown) warnOfOldCopies() []finding.Finding {
 			Stores: []cluster.StoreID{td.StoreID},
 			Summary: fmt.Sprintf("ebb does not delete the old data of store %d on %s, which a rebuild has moved to %s",
 				c.storeID, td.Instance.ManageHost, strings.Join(c.dirs, ", ")),
-			Remediation: advice.Text(next),
+			Remediation: next,
 		}
 	})
 }

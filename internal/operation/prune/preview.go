@@ -33,13 +33,13 @@ func (pr *Pruner) Preview(
 		if s.Node.Instance == nil && !s.HasLeft() && !pr.Request.DecisionFor(s).Entry.LeaveFiles {
 			if successor := topology.Successor(p.Session.Snap.Stores, s.Node.Store); successor != nil {
 				return nil, nil, failure.InvalidInput.New(fmt.Sprintf("prune store %d: its host now belongs to %s", s.ID, successor),
-					advice.New("to wait until it is Tombstone: %v", advice.Watch.On(p.Session.ClusterArgs, s.ID)).Line())
+					"to wait until it is Tombstone: %v", advice.Watch.On(p.Session.ClusterArgs, s.ID))
 			}
 
 			return nil, nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("%s is not in the topology, so ebb cannot determine which data --prune would delete", s.Node.Name()),
-				fmt.Sprintf("scale it in without --prune; then run %v, which searches the host for the data",
-					advice.Prune.On(p.Session.ClusterArgs, s.ID)))
+				"scale it in without --prune; then run %v, which searches the host for the data",
+				advice.Prune.On(p.Session.ClusterArgs, s.ID))
 		}
 	}
 
@@ -50,7 +50,7 @@ func (pr *Pruner) Preview(
 		}
 
 		plan.Findings = append(plan.Findings, finding.Finding{
-			Name: "topology", Result: finding.Warning, Summary: err.Error(), Remediation: advice.Text(strings.Join(failure.Hints(err), "; ")),
+			Name: "topology", Result: finding.Warning, Summary: err.Error(), Remediation: advice.Join(failure.Hints(err), "; "),
 		})
 	}
 
@@ -102,7 +102,7 @@ func (pr *Pruner) mayRefuse(p *reconcile.Pass) bool {
 func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *teardown) {
 	isNewJobForOneStore := len(p.Stores) == 1 && !pr.Request.Decision.IsRepeated
 	if pr.mayRefuse(p) || isNewJobForOneStore {
-		td.finishWith = func(options ...advice.Option) advice.Advice { return advice.Text(p.SameCommand(options...)) }
+		td.finishWith = func(options ...advice.Option) advice.Advice { return p.SameCommand(options...) }
 		td.finishesOthers = len(p.Stores) > 1
 
 		return

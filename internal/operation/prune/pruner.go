@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
@@ -46,7 +47,7 @@ func (pr *Pruner) Task() reconcile.Task {
 // tearDown inspects, plans and executes without a confirmation.
 func (pr *Pruner) tearDown(ctx context.Context, p *reconcile.Pass) error {
 	if err := p.Session.CheckEditable(p.Stores.Nodes(), true); err != nil {
-		p.Fail(&change.PersistentError{Err: err, Remediation: strings.Join(failure.Hints(err), "; ")}, p.Stores)
+		p.Fail(&change.PersistentError{Err: err, Remediation: advice.Join(failure.Hints(err), "; ")}, p.Stores)
 		return nil
 	}
 
@@ -178,7 +179,7 @@ func (pr *Pruner) requeuePostponed(p *reconcile.Pass, planner *planner) {
 			p.Fail(td.Postponed, waiting)
 		case pr.Unattended && td.isWaiting:
 			if planner.Approved { // otherwise the plan reports it
-				p.Session.Env.ProgressOnce("waiting until TiKV has dropped the stale peers of " + td.String())
+				p.Session.Env.ProgressOnce("waiting until TiKV has dropped the stale peers of %s", td)
 			}
 
 			p.Advance(job.Tombstone, waiting)

@@ -294,7 +294,7 @@ func (td *teardown) recheckFenced(ctx context.Context) error {
 	if running, isKilled := now.Running(); running != "" || isKilled || !now.Unit.IsMasked() {
 		return &change.PersistentError{
 			Err:         fmt.Errorf("move the data of %s: %s is not stopped and masked", td, td.Instance.Unit),
-			Remediation: advice.New("fence it, and then run the command again: %v", td.Command(advice.Fence)).Line(),
+			Remediation: advice.New("fence it, and then run the command again: %v", td.Command(advice.Fence)),
 		}
 	}
 

@@ -195,5 +195,5 @@ func (td *teardown) explainRemovalError(s change.Step, err error) error {
 			td.Instance.ManageHost, shellword.Quote(s.Path))
 	}
 
-	return &change.PersistentError{Err: err, Remediation: td.adviseLeavingFiles(next).Line()}
+	return &change.PersistentError{Err: err, Remediation: td.adviseLeavingFiles(next)}
 }

@@ -14,14 +14,14 @@ import (
 
 // reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have
 // left.
-func (pr *Pruner) reportNothingToPrune(p *reconcile.Pass, whyListed string) {
+func (pr *Pruner) reportNothingToPrune(p *reconcile.Pass, whyListed advice.Advice) {
 	if len(pr.Options.Names) > 0 || pr.Unattended { // a scale-in always names its stores
 		p.Session.Env.Resultf("nothing to prune for the named stores")
 	} else {
 		p.Session.Env.Resultf("nothing to prune: no node in the topology is Tombstone")
 	}
 
-	if whyListed != "" {
+	if !whyListed.IsZero() {
 		p.Session.Env.Remarkf("%s", whyListed)
 	}
 }

@@ -36,7 +36,7 @@ type hostRun struct {
 // its remaining steps, and the node still leaves the topology.
 func (td *teardown) runOnHost(ctx context.Context, do func(context.Context) error) error {
 	if td.run.failure != nil {
-		return &change.SkipError{Reason: "an earlier step on the host has failed"}
+		return &change.SkipError{Reason: advice.Text("an earlier step on the host has failed")}
 	}
 
 	now, err := td.recheckDrained(ctx)
@@ -53,7 +53,7 @@ func (td *teardown) runOnHost(ctx context.Context, do func(context.Context) erro
 		return td.run.failure
 	}
 
-	return &change.SkipError{Reason: td.run.failure.Error()}
+	return &change.SkipError{Reason: advice.Text(td.run.failure.Error())}
 }
 
 // recheckDrained repeats the checks against PD once, before the first change, and returns PD's stores at that time.
@@ -181,7 +181,7 @@ func (td *teardown) verifyStopped(ctx context.Context) error {
 		case secondsLeft == 0:
 			return &change.PersistentError{
 				Err:         fmt.Errorf("verify that %s has stopped: still running: %s", td.name(), running),
-				Remediation: td.adviseLeavingFiles(advice.Text("stop that process, then run the same command again")).Line(),
+				Remediation: td.adviseLeavingFiles(advice.Text("stop that process, then run the same command again")),
 			}
 		}
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
@@ -101,7 +102,7 @@ func (p *planner) removeTombstones(ctx context.Context) (string, error) {
 		case waited >= maxSlowSchedulerWait:
 			return "", &change.SkipError{Reason: p.describeSlowTombstones(slow, eviction.Unknown)}
 		case waited == 0:
-			p.Cluster.Notify(fmt.Sprintf("waiting up to %v for PD to update its list of slow stores", maxSlowSchedulerWait))
+			p.Cluster.Notify("waiting up to %v for PD to update its list of slow stores", maxSlowSchedulerWait)
 		}
 
 		if err := p.Cluster.Sleep(ctx, slowSchedulerInterval); err != nil {
@@ -125,7 +126,7 @@ func (p *planner) recheckTombstones(ctx context.Context) ([]*cluster.Store, erro
 		return nil, err
 	}
 
-	if reason := p.explainKeptTombstones(stores); reason != "" {
+	if reason := p.explainKeptTombstones(stores); !reason.IsZero() {
 		return nil, &change.SkipError{Reason: reason}
 	}
 
@@ -137,27 +138,27 @@ func (p *planner) recheckTombstones(ctx context.Context) ([]*cluster.Store, erro
 	return cluster.FilterStores(stores, mayBeRemoved), nil
 }
 
-// explainKeptTombstones returns why a store outside this plan requires PD to keep its Tombstone records, or "" if
-// none does.
-func (p *planner) explainKeptTombstones(stores []cluster.Store) string {
+// explainKeptTombstones returns why a store outside this plan requires PD to keep its Tombstone records, or the zero
+// value if none does.
+func (p *planner) explainKeptTombstones(stores []cluster.Store) advice.Advice {
 	if unclean := p.uncleanStores(stores); len(unclean) > 0 {
-		return p.describeKeptTombstones(unclean)
+		return advice.Text(p.describeKeptTombstones(unclean))
 	}
 
 	if listed := p.listedTombstones(stores); len(listed) > 0 {
 		return p.describeListedTombstones(listed)
 	}
 
-	return ""
+	return advice.Advice{}
 }
 
-func (p *planner) describeSlowTombstones(ids []cluster.StoreID, isUnknown bool) string {
+func (p *planner) describeSlowTombstones(ids []cluster.StoreID, isUnknown bool) advice.Advice {
 	verb := "still lists"
 	if isUnknown {
 		verb = "may still list"
 	}
 
-	return fmt.Sprintf("PD %s %s as slow, and would crash without the Tombstone records; "+
+	return advice.New("PD %s %s as slow, and would crash without the Tombstone records; "+
 		"check that its evict-slow schedulers are not paused or halted, and finish the removal later: %v",
 		verb, cluster.StoresText(ids), p.Cluster.PruneWith)
 }
@@ -178,8 +179,8 @@ func (p *planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreI
 	return ids
 }
 
-func (p *planner) describeListedTombstones(ids []cluster.StoreID) string {
-	return fmt.Sprintf("PD keeps its Tombstone records while the topology has %s; to finish the removal: %v",
+func (p *planner) describeListedTombstones(ids []cluster.StoreID) advice.Advice {
+	return advice.New("PD keeps its Tombstone records while the topology has %s; to finish the removal: %v",
 		cluster.StoresText(ids), p.Cluster.PruneWith.WithStores(ids...))
 }
 
@@ -198,12 +199,12 @@ func (p *planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 
 // CanRemoveTombstones reports whether PD has Tombstone records that can be removed, as after a run that
 // was interrupted before its last step. whyKept is set if the records must stay.
-func (p *planner) CanRemoveTombstones() (canRemove bool, whyKept string) {
-	if reason := p.explainKeptTombstones(p.Cluster.Snap.Stores); reason != "" {
+func (p *planner) CanRemoveTombstones() (canRemove bool, whyKept advice.Advice) {
+	if reason := p.explainKeptTombstones(p.Cluster.Snap.Stores); !reason.IsZero() {
 		return false, reason
 	}
 
-	return len(cluster.FilterStores(p.Cluster.Snap.Stores, (*cluster.Store).Gone)) > 0, ""
+	return len(cluster.FilterStores(p.Cluster.Snap.Stores, (*cluster.Store).Gone)) > 0, advice.Advice{}
 }
 
 // tombstoneRetention is how long PD keeps the record of a Tombstone store after its last heartbeat

@@ -40,7 +40,7 @@ func TestRecordsStayWhileTopologyHasCleanStore(t *testing.T) {
 			}
 
 			removable, stay := p.CanRemoveTombstones()
-			if removable != (tt.want == nil) || strings.Contains(stay, "ebb prune prod -N 4") == removable {
+			if removable != (tt.want == nil) || strings.Contains(stay.String(), "ebb prune prod -N 4") == removable {
 				t.Errorf("CanRemoveTombstones = %v, %q", removable, stay)
 			}
 		})

@@ -87,7 +87,7 @@ func (s *selection) checkInJob(sess *session.Session, jobID string) error {
 	for _, j := range s.jobs.All {
 		missing := lists.Where(s.named, func(id cluster.StoreID) bool { return j.Spec.Store(id, "") == nil })
 		if j.ID == jobID && len(missing) > 0 {
-			return failure.InvalidInput.Wrap(fmt.Errorf("resume: job %s does not have %s", jobID, cluster.StoresText(missing)), adviseListing(sess))
+			return failure.InvalidInput.Wrap(fmt.Errorf("resume: job %s does not have %s", jobID, cluster.StoresText(missing)), "%v", adviseListing(sess))
 		}
 	}
 
@@ -125,12 +125,12 @@ func (s *selection) checkOtherStores(ctx context.Context, r *reconcile.Reconcile
 		return err
 	}
 
-	return failure.InProgress.Wrap(errors.Join(unfinished...), adviseListing(r.Session()))
+	return failure.InProgress.Wrap(errors.Join(unfinished...), "%v", adviseListing(r.Session()))
 }
 
 // adviseListing returns the hint that shows how to list the jobs.
-func adviseListing(sess *session.Session) string {
-	return advice.New("to list the jobs: %v", advice.Display.On(sess.ClusterArgs)).Line()
+func adviseListing(sess *session.Session) advice.Advice {
+	return advice.New("to list the jobs: %v", advice.Display.On(sess.ClusterArgs))
 }
 
 // checkStillApproved returns a refusal if the command names a force-remove whose approval has ended. It does so by the
@@ -182,7 +182,7 @@ func (s *selection) checkNotCancelled(sess *session.Session) error {
 	}
 
 	return failure.Cancelled.New("resume: the scale-in of "+cluster.StoresText(cancelled)+" was cancelled",
-		advice.New("to see who cancelled it, and why: %v", advice.Audit.On(sess.ClusterArgs)).Line())
+		"to see who cancelled it, and why: %v", advice.Audit.On(sess.ClusterArgs))
 }
 
 func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
@@ -346,7 +346,7 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 	case err == nil, r.IsDryRun(), kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
 		return err
 	case kind == failure.Declined, kind == failure.Interrupted:
-		return failure.Partial.Wrap(stopped, advice.New("to run the job: %v", s.jobs.ContinueCommand(s.idle[0], sess.ClusterArgs)).Line())
+		return failure.Partial.Wrap(stopped, "to run the job: %v", s.jobs.ContinueCommand(s.idle[0], sess.ClusterArgs))
 	}
 
 	return failure.Partial.Wrap(errors.Join(stopped, err), "")
@@ -392,7 +392,7 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 	plan.Add(change.Step{
 		Kind: change.StepSetThrottle,
 		Text: "end the pause of " + cluster.StoresText(s.paused),
-		Undo: advice.Pause.On(sess.ClusterArgs, s.paused...).String(),
+		Undo: advice.Pause.On(sess.ClusterArgs, s.paused...).Advice(),
 		Do: func(ctx context.Context) (string, error) {
 			return "", r.LimitController().Edit(ctx, func(record *limits.Record) {
 				record.Edit(s.paused, func(settings *limits.Settings) { settings.Pause = nil })
@@ -460,7 +460,7 @@ func (s *selection) explainNoJob(ctx context.Context, r *reconcile.Reconciler, o
 	switch {
 	case len(s.idle) > 1:
 		ids := strings.Join(lists.Map(s.idle, func(j *job.Job) string { return j.ID }), ", ")
-		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there are %d unfinished jobs: %s", len(s.idle), ids), "select one with --job; "+list)
+		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there are %d unfinished jobs: %s", len(s.idle), ids), "select one with --job; %s", list)
 
 	case len(s.running) > 0: // a script would take exit 0 for the end of the job
 		// watch follows only a migration, which can have ended during the wait for the lease.
@@ -469,7 +469,7 @@ func (s *selection) explainNoJob(ctx context.Context, r *reconcile.Reconciler, o
 			follow = advice.Display
 		}
 
-		return failure.InProgress.New("nothing to resume: "+describeRun(s.running[0]), advice.New("to follow it: %v", follow.On(clusterArgs)).Line())
+		return failure.InProgress.New("nothing to resume: "+describeRun(s.running[0]), "to follow it: %v", follow.On(clusterArgs))
 
 	case s.own != nil && s.own.IsInvalid: // it can have a pause
 		return throttle.CheckRecord(r.Session(), s.own)
@@ -484,7 +484,7 @@ func (s *selection) explainNoJob(ctx context.Context, r *reconcile.Reconciler, o
 		return failure.Inconclusive.Wrap(fmt.Errorf("resume: key %s is not a valid job", s.jobs.Invalid[0]), invalidJobHint)
 
 	case opts.JobID != "":
-		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there is no job %q", opts.JobID), list)
+		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there is no job %q", opts.JobID), "%v", list)
 
 	case len(s.named) > 0:
 		r.Env().Resultf("nothing to resume: %s, and in no unfinished job", notPaused)

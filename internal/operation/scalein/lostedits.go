@@ -139,7 +139,7 @@ func (e *editRepeater) repeatMark(ctx context.Context, p *reconcile.Pass, s reco
 
 	builder := preflight.NewBuilder(change.OpScaleIn, sess.Snap, new(evidence.NewRequest(ctx, sess, leaving)))
 	builder.AddOfflineMark(true)
-	sess.Env.ProgressOnce("the topology lacks the offline mark of " + s.String())
+	sess.Env.ProgressOnce("the topology lacks the offline mark of %s", s)
 
 	return p.Apply(ctx, &reconcile.Change{Plan: builder.Plan})
 }
@@ -174,7 +174,7 @@ func (e *editRepeater) repeatRemoval(ctx context.Context, p *reconcile.Pass, s r
 	deployment.Finished = true
 
 	builder := preflight.NewBuilder(change.OpPrune, sess.Snap, &hostCluster.Request)
-	sess.Env.ProgressOnce(nodeOf(s) + " was pruned, but is in the topology again")
+	sess.Env.ProgressOnce("%s was pruned, but is in the topology again", nodeOf(s))
 	hostCluster.AddTopologyRemoval(builder.Plan, "", []*host.Deployment{&deployment})
 
 	err = p.Apply(ctx, &reconcile.Change{Plan: builder.Plan})

@@ -307,7 +307,7 @@ func (o *operation) planOffline(
 			return nil, err
 		}
 
-		p.WarnOnce(fmt.Sprintf("%v; the repair continues without the offline mark in the topology", err))
+		p.WarnOnce("%v; the repair continues without the offline mark in the topology", err)
 
 		req.Topology = ""
 	}

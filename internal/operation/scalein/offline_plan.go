@@ -33,7 +33,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 			Kind:    change.StepSetOffline,
 			StoreID: s.ID,
 			Text:    "set " + s.Name() + " Offline",
-			Undo:    p.Command(advice.CancelOffline).String() + ", until it is Tombstone",
+			Undo:    advice.New("%v, until it is Tombstone", p.Command(advice.CancelOffline)),
 			Done:    s.State == cluster.Offline,
 			Do:      change.StepFunc(req.PD.DeleteStore, s.ID),
 		})
@@ -83,7 +83,7 @@ func (p *planner) dropOwnAdvice(report *diagnose.Report) {
 
 	for i, f := range p.Plan.Findings {
 		if slices.ContainsFunc(f.Remediation.Commands(), isOwn) {
-			p.Plan.Findings[i].Remediation, p.Plan.Findings[i].Danger = advice.Advice{}, ""
+			p.Plan.Findings[i].Remediation, p.Plan.Findings[i].Danger = advice.Advice{}, advice.Advice{}
 		}
 	}
 }
@@ -93,11 +93,11 @@ func (p *planner) addEvictLeader(s *change.PlannedStore) {
 		Kind:    change.StepEvictLeader,
 		StoreID: s.ID,
 		Done:    s.EvictLeader,
-		Undo:    p.Command(advice.CancelOffline).String() + "; the entry is removed automatically when the store is Tombstone",
+		Undo:    advice.New("%v; the entry is removed automatically when the store is Tombstone", p.Command(advice.CancelOffline)),
 		Text:    fmt.Sprintf("add %s to the evict-leader scheduler", s.Name()),
 		Recheck: func(context.Context) error {
 			if now := p.Snap.Store(s.ID); now != nil && now.State == cluster.Tombstone {
-				return &change.SkipError{Reason: "the store is already Tombstone"}
+				return &change.SkipError{Reason: advice.Text("the store is already Tombstone")}
 			}
 
 			return nil

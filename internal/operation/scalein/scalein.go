@@ -215,7 +215,7 @@ func checkTargetsUsable(sess *session.Session, jobs *reconcile.Jobs, targets []c
 
 		if found := jobs.Find(change.OpScaleIn, topology.Node{Store: s}); len(found) > 0 {
 			return failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: it is queued for a scale-in in job %s", s, found[0].ID),
-				advice.New("specify another store, or remove it from the job: %v", advice.CancelOffline.On(sess.ClusterArgs, id)).Line())
+				"specify another store, or remove it from the job: %v", advice.CancelOffline.On(sess.ClusterArgs, id))
 		}
 	}
 

@@ -81,7 +81,7 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 // newTargetError returns the error for a store that --to must not name.
 func newTargetError(sess *session.Session, s *cluster.Store, why string) error {
 	return failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: %s", s, why),
-		advice.New("specify Up stores that will remain; %v lists them", advice.Display.On(sess.ClusterArgs)).Line())
+		"specify Up stores that will remain; %v lists them", advice.Display.On(sess.ClusterArgs))
 }
 
 // addSchedule describes the throttling in the plan of a confirmation, and stores the settings on approval.
@@ -168,11 +168,12 @@ func (o *operation) showSchedule(
 	}
 
 	limited := lists.Where(leaving.IDs(), func(id cluster.StoreID) bool { return record.Settings[id].Rate > 0 })
-	if plan.View.Speed != "" && len(limited) > 0 && tune.CheckTunable(sess.Snap, leaving.IDs(), o.Speed == job.MaxSpeed) == nil {
-		plan.View.Speed = "raised, but only up to the rate limit of " + cluster.StoresText(limited)
+	if !plan.View.Speed.IsZero() && len(limited) > 0 && tune.CheckTunable(sess.Snap, leaving.IDs(), o.Speed == job.MaxSpeed) == nil {
+		plan.View.Speed = advice.Text("raised, but only up to the rate limit of " + cluster.StoresText(limited))
 
 		if !o.Schedule.SetRate {
-			plan.View.Speed += fmt.Sprintf("; to remove the rate limit: %v", advice.Tune.On(sess.ClusterArgs, limited...).With(advice.AnyRate))
+			plan.View.Speed = advice.New("%v; to remove the rate limit: %v",
+				plan.View.Speed, advice.Tune.On(sess.ClusterArgs, limited...).With(advice.AnyRate))
 		}
 	}
 

@@ -23,7 +23,7 @@ func SpeedUp(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 
 	if len(sess.LeavingNodes()) == 0 {
 		start := advice.ScaleIn.On(sess.ClusterArgs).WithNodes("NODE").With(advice.Speed(string(opts.Speed)))
-		return failure.Refused.New("tune: no store is being scaled in", advice.New("to start a scale-in: %v", start).Line())
+		return failure.Refused.New("tune: no store is being scaled in", "to start a scale-in: %v", start)
 	}
 
 	nodes, err := throttle.FindActive(ctx, sess, change.OpTune, opts.Names)
@@ -34,7 +34,7 @@ func SpeedUp(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	isLeaving := func(n topology.Node) bool { return n.Store.Leaving() }
 	if !slices.ContainsFunc(nodes, isLeaving) {
 		return failure.Refused.New("tune: the named stores are still queued",
-			advice.New("to speed up the stores before them: %v", advice.Tune.On(sess.ClusterArgs).With(advice.Speed(string(opts.Speed)))).Line())
+			"to speed up the stores before them: %v", advice.Tune.On(sess.ClusterArgs).With(advice.Speed(string(opts.Speed))))
 	}
 
 	if len(opts.Names) > 0 {

@@ -46,7 +46,7 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 		plan.Add(change.Step{
 			Kind: change.StepSetThrottle,
 			Text: fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
-			Undo: advice.Resume.On(sess.ClusterArgs, ids...).String(),
+			Undo: advice.Resume.On(sess.ClusterArgs, ids...).Advice(),
 			Do: func(ctx context.Context) (string, error) {
 				return "", p.LimitController().Edit(ctx, editSettings(ids, opts.Risks, func(s *limits.Settings) { s.Pause = pause }))
 			},

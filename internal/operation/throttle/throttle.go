@@ -149,16 +149,16 @@ func FindActive(ctx context.Context, sess *session.Session, operation string, na
 		nodes = session.PreferReplaced(nodes, names)
 	}
 
-	hint := advice.New("to see the state of the stores: %v", advice.Display.On(sess.ClusterArgs)).Line()
+	hint := advice.New("to see the state of the stores: %v", advice.Display.On(sess.ClusterArgs))
 
 	for _, n := range nodes {
 		if !isActive(n.Store, sess.Snap.ReadAt) {
-			return nil, failure.Refused.Wrap(fmt.Errorf("%s: %s is %s, and is not queued for a scale-in", operation, n.Store, n.Store.StateName), hint)
+			return nil, failure.Refused.Wrap(fmt.Errorf("%s: %s is %s, and is not queued for a scale-in", operation, n.Store, n.Store.StateName), "%v", hint)
 		}
 	}
 
 	if len(nodes) == 0 {
-		return nil, failure.Refused.New(operation+": no scale-in is running", hint)
+		return nil, failure.Refused.New(operation+": no scale-in is running", "%v", hint)
 	}
 
 	return nodes, nil

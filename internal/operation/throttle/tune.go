@@ -102,7 +102,7 @@ func CheckRecord(sess *session.Session, own *limits.State) error {
 	}
 
 	return failure.Inconclusive.New("read ebb's store limits: their record is damaged, or from a newer ebb",
-		advice.New("to lift the limits and delete the record: %v", advice.ResetLimits(sess.ClusterArgs)).Line())
+		"to lift the limits and delete the record: %v", advice.ResetLimits(sess.ClusterArgs))
 }
 
 func changeSchedule(ctx context.Context, r *reconcile.Reconciler, own *limits.State, opts TuneOptions) error {

@@ -126,19 +126,19 @@ func awaitFence(ctx context.Context, r *reconcile.Reconciler, names []string, op
 			}
 		}
 
-		hint := rebuilds[0].Advise(sess.ClusterArgs).Line()
+		hint := rebuilds[0].Advise(sess.ClusterArgs)
 		isTimedOut := func() bool { return opts.Timeout > 0 && sess.Env.Now().Sub(started) >= opts.Timeout }
 
 		if isTimedOut() {
 			opts.Reporter.ConcludeRepair(countReplicas(ctx, sess), rebuilds)
-			return failure.InProgress.New("timed out; the rebuild continues", hint)
+			return failure.InProgress.New("timed out; the rebuild continues", "%v", hint)
 		}
 
 		switch err := refreshAfter(ctx, r, opts.Interval, isTimedOut); {
 		case ctx.Err() != nil:
-			return failure.InProgress.New("interrupted; this does not stop the rebuild", hint)
+			return failure.InProgress.New("interrupted; this does not stop the rebuild", "%v", hint)
 		case err != nil && isTimedOut():
-			return failure.InProgress.New("timed out; PD does not respond, so the state of the rebuild is unknown", hint)
+			return failure.InProgress.New("timed out; PD does not respond, so the state of the rebuild is unknown", "%v", hint)
 		case err != nil:
 			return err
 		}
@@ -159,7 +159,7 @@ func refreshAfter(ctx context.Context, r *reconcile.Reconciler, interval time.Du
 			return err
 		}
 
-		r.Env().ProgressOnce("no response from PD; retrying: " + err.Error())
+		r.Env().ProgressOnce("no response from PD; retrying: %s", err)
 	}
 }
 
@@ -180,17 +180,17 @@ func reportIdle(ctx context.Context, r *reconcile.Reconciler, names []string, re
 	reporter.ConcludeRepair(replicas, works.Rebuilds(sess.ClusterArgs))
 
 	needsAttention := replicas.IsLacking() && len(replicas.FailedStores) > 0 && replicas.RecentSilence == 0
-	hint := advice.New("to find the cause, and what to do: %v", advice.Diagnose.On(sess.ClusterArgs)).Line()
+	hint := advice.New("to find the cause, and what to do: %v", advice.Diagnose.On(sess.ClusterArgs))
 
 	switch {
 	case refusal != nil && needsAttention:
-		return failure.AddHint(refusal, hint)
+		return failure.AddHint(refusal, "%v", hint)
 	case refusal != nil:
 		return refusal
 	case len(names) > 0:
 		r.Env().Resultf("no scale-in is running for the named stores")
 	case needsAttention:
-		return failure.Refused.New("watch: no scale-in is running for the failed "+cluster.StoresText(replicas.FailedStores), hint)
+		return failure.Refused.New("watch: no scale-in is running for the failed "+cluster.StoresText(replicas.FailedStores), "%v", hint)
 	default:
 		r.Env().Resultf("no scale-in is running")
 	}
@@ -240,7 +240,7 @@ func selectLeaving(nodes []topology.Node, clusterArgs advice.ClusterArgs) ([]top
 	leaving := lists.Without(nodes, isUp)
 	if len(leaving) == 0 && len(nodes) > 0 {
 		start := advice.New("to start one, %v", advice.CheckScaleIn(clusterArgs, session.StoreIDs(nodes)...))
-		return nil, failure.Refused.New("watch: "+describeUp(nodes[len(nodes)-1]), start.Line())
+		return nil, failure.Refused.New("watch: "+describeUp(nodes[len(nodes)-1]), "%v", start)
 	}
 
 	return leaving, nil

@@ -129,7 +129,7 @@ func (d *defragmenter) inspect(ctx context.Context) (members, error) {
 		}
 
 		if errors.Is(err, pdclient.ErrOtherCluster) {
-			m.fatal = failure.Refused.Wrap(err, "check which cluster serves the address of "+m.Name)
+			m.fatal = failure.Refused.Wrap(err, "check which cluster serves the address of %s", m.Name)
 		}
 
 		return m

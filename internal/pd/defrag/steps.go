@@ -207,7 +207,7 @@ func (d *defragmenter) defragment(ctx context.Context, id uint64) (string, error
 	case requestErr != nil && (err != nil || after.Size >= before.Size):
 		return "", &change.PersistentError{
 			Err: fmt.Errorf("defragment %s: %w", before.Name, requestErr),
-			Remediation: fmt.Sprintf("%s may still be defragmenting; run the same command again when it is Up in: %v",
+			Remediation: advice.New("%s may still be defragmenting; run the same command again when it is Up in: %v",
 				before.Name, advice.PDHealth.On(d.sess.ClusterArgs)),
 		}
 	case err != nil:
@@ -231,7 +231,7 @@ func (d *defragmenter) clearAlarm(ctx context.Context) (string, error) {
 	}
 
 	if !d.latest.isFull() {
-		return "", &change.SkipError{Reason: "there is no alarm to clear"}
+		return "", &change.SkipError{Reason: advice.Text("there is no alarm to clear")}
 	}
 
 	for _, m := range d.latest.healthy() {
@@ -277,7 +277,7 @@ func (d *defragmenter) verify(ctx context.Context) (string, error) {
 
 	return "", &change.PersistentError{
 		Err: errors.New("etcd has raised the NOSPACE alarm, although the healthy members are below the quota"),
-		Remediation: fmt.Sprintf("run the same command again, on a host that can reach all members; for details: %v",
+		Remediation: advice.New("run the same command again, on a host that can reach all members; for details: %v",
 			advice.PDHealth.On(d.sess.ClusterArgs)),
 	}
 }
@@ -292,7 +292,7 @@ func (d *defragmenter) stillFullError(ctx context.Context, m Member, outcome str
 	return &change.PersistentError{
 		Err: fmt.Errorf("%s: the database of %s is still at %s; %s",
 			outcome, m.Name, size, d.describeContents(ctx, m)),
-		Remediation: d.raiseQuotaAdvice() + "; then run the same command again",
+		Remediation: advice.Text(d.raiseQuotaAdvice() + "; then run the same command again"),
 	}
 }
 

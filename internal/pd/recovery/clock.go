@@ -71,9 +71,9 @@ func refuseFindings(findings []finding.Finding) error {
 	for _, f := range findings {
 		switch {
 		case f.Blocks():
-			return refuse(errors.New(f.Summary), f.Hint())
+			return refuse(errors.New(f.Summary), "%v", f.Hint())
 		case verdict == finding.Inconclusive && f.Result == verdict && !f.Accepted:
-			return refuseInconclusive(errors.New(f.Summary), f.Hint())
+			return refuseInconclusive(errors.New(f.Summary), "%v", f.Hint())
 		}
 	}
 

@@ -75,7 +75,8 @@ func (r *resumer) checkOffline(sess *session.Session, snap *cluster.Snapshot) er
 	for _, id := range r.opts.Offline {
 		if s := snap.Store(id); s == nil || s.State == cluster.Up && !slices.Contains(dropped, id) {
 			return failure.InvalidInput.Wrap(fmt.Errorf("%s: store %d: %w", advice.FlagOffline, id, errNotDropped),
-				"specify the cluster or its topology; to list such stores: "+advice.PDResume.On(sess.ClusterArgs).With(advice.DryRun).String())
+				"specify the cluster or its topology; to list such stores: %v",
+				advice.PDResume.On(sess.ClusterArgs).With(advice.DryRun))
 		}
 	}
 

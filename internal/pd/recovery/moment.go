@@ -97,8 +97,8 @@ func (r *restorer) resumeMoment(clusterID uint64, until time.Time) (time.Time, e
 
 	case r.opts.Until == "":
 		return until, refuse(fmt.Errorf("a restore to %s was interrupted", metadata.FormatTime(saved.Moment)),
-			fmt.Sprintf("to resume: %s; to restore all changes instead: %s",
-				r.commandFor(metadata.FormatTime(saved.Moment)), r.commandFor(latestMoment)))
+			"to resume: %s; to restore all changes instead: %s",
+			r.commandFor(metadata.FormatTime(saved.Moment)), r.commandFor(latestMoment))
 	}
 
 	return until, nil
@@ -127,7 +127,7 @@ func (r *restorer) deleteMoment() error {
 }
 
 // commandFor returns the command line that restores the same backups up to another moment.
-func (r *restorer) commandFor(until string) string {
+func (r *restorer) commandFor(until string) advice.Advice {
 	var args []string
 
 	if r.opts.File != "" {
@@ -145,7 +145,7 @@ func (r *restorer) commandFor(until string) string {
 		command = command.With(advice.ClusterID(id))
 	}
 
-	return command.String() + " " + shellword.Join(append(args, advice.FlagUntil, until)...)
+	return advice.New("%v %s", command, shellword.Join(append(args, advice.FlagUntil, until)...))
 }
 
 // findPoint reads the state to restore. clusterID is 0 if this machine does not know the cluster.
@@ -182,23 +182,23 @@ func (r *restorer) findPoint(clusterID uint64) (point *metadata.Point, err error
 
 // explainMoment adds the commands for the nearest moments that can be restored.
 func (r *restorer) explainMoment(err *metadata.MomentError) error {
-	var ways []string
+	var ways []advice.Advice
 
 	if !err.Before.IsZero() {
-		ways = append(ways, "to restore the last moment before that: "+r.commandFor(metadata.FormatTime(err.Before)))
+		ways = append(ways, advice.New("to restore the last moment before that: %v", r.commandFor(metadata.FormatTime(err.Before))))
 	}
 
 	if !err.After.IsZero() {
-		ways = append(ways, "to restore the first moment after that: "+r.commandFor(metadata.FormatTime(err.After)))
+		ways = append(ways, advice.New("to restore the first moment after that: %v", r.commandFor(metadata.FormatTime(err.After))))
 	}
 
-	hint := cmp.Or(strings.Join(ways, "; "), "choose another backup with "+advice.FlagBackup)
+	hint := advice.Join(ways, "; ").Or(advice.Text("choose another backup with " + advice.FlagBackup))
 
 	if err.IsTooEarly {
-		return failure.InvalidInput.Wrap(err, hint)
+		return failure.InvalidInput.Wrap(err, "%v", hint)
 	}
 
-	return refuse(err, hint)
+	return refuse(err, "%s", hint)
 }
 
 // maxListedChanges is the number of later changes that are listed without RestoreOptions.Verbose.

@@ -69,8 +69,8 @@ func (r *restorer) findStepForNewPDs(
 		}
 
 		return 0, refuse(errors.New("the new PDs already contain this cluster, but not from this backup"),
-			"to resume the earlier restore, "+resume+"; "+
-				"to restore this backup instead, stop the new PDs and add "+advice.FlagAcceptRisk+" "+riskOldData)
+			"to resume the earlier restore, %s; to restore this backup instead, stop the new PDs and add %s %s",
+			resume, advice.FlagAcceptRisk, riskOldData)
 	}
 
 	if tenant.Bootstrapped {
@@ -125,21 +125,22 @@ func (r *restorer) findStepForServingPDs(ctx context.Context) (int, error) {
 	}
 
 	return 0, refuse(errors.New("PD is serving this cluster, so there is nothing to restore"),
-		"if you have just restored PD, resume scheduling: "+advice.PDResume.On(r.sess.ClusterArgs).String()+
-			"; to find a wrong change: "+r.commandFor("1h ago")+" "+advice.DryRun.String())
+		"if you have just restored PD, resume scheduling: %v"+
+			"; to find a wrong change: %v %s",
+		advice.PDResume.On(r.sess.ClusterArgs), r.commandFor("1h ago"), advice.DryRun.String())
 }
 
 // refuseRollback refuses to restore an earlier moment while PD serves the cluster, because a restore replaces
 // all PD members. A dry run only reports that.
 func (r *restorer) refuseRollback() error {
-	way := fmt.Sprintf("undo individual changes with pd-ctl, which needs no downtime. To roll back all of them, "+
+	way := advice.New("undo individual changes with pd-ctl, which needs no downtime. To roll back all of them, "+
 		"stop every PD (this stops TiDB), and run: %s %v",
 		r.commandFor(metadata.FormatTime(r.until)), advice.FlagAcceptRisk+" "+riskOldData)
 
 	if len(r.sess.Options.PDEndpoints) > 0 {
-		way = "undo individual changes with pd-ctl, which needs no downtime. To roll back all of them, stop every PD, " +
+		way = advice.Text("undo individual changes with pd-ctl, which needs no downtime. To roll back all of them, stop every PD, " +
 			"start empty PDs that no TiKV can reach, and restore into those with " +
-			advice.FlagUntil + " " + metadata.FormatTime(r.until)
+			advice.FlagUntil + " " + metadata.FormatTime(r.until))
 	}
 
 	if r.opts.DryRun {
@@ -148,16 +149,16 @@ func (r *restorer) refuseRollback() error {
 	}
 
 	return refuse(errors.New("PD is running, and ebb restores only into new PDs"),
-		way+"; if you have just restored PD: "+advice.PDResume.On(r.sess.ClusterArgs).String())
+		"%s; if you have just restored PD: %v", way, advice.PDResume.On(r.sess.ClusterArgs))
 }
 
 // findStepForLostPDs returns the first step, and refuses if a host can still have PD's data, of this cluster
 // or of another one. The exception is data that an interrupted restore of the same backup has written to a majority.
 func (r *restorer) findStepForLostPDs(ctx context.Context) (int, error) {
 	if r.hosts == nil {
-		hints := append(failure.Hints(r.loginErr), fmt.Sprintf("or run the steps manually: %v prints the commands", advice.DryRun))
+		hints := append(failure.Hints(r.loginErr), advice.New("or run the steps manually: %v prints the commands", advice.DryRun))
 
-		return 0, refuseInconclusive(r.loginErr, strings.Join(hints, "; "))
+		return 0, refuseInconclusive(r.loginErr, "%v", advice.Join(hints, "; "))
 	}
 
 	const override = "; to discard that data, add " + advice.FlagAcceptRisk + " " + riskOldData

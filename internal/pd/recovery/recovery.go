@@ -25,20 +25,20 @@ const (
 )
 
 // refuse returns the error of a check that has failed before the first change.
-func refuse(err error, hint string) error {
-	return failure.Refused.Wrap(fmt.Errorf("%w; nothing was changed", err), hint)
+func refuse(err error, hint string, args ...any) error {
+	return failure.Refused.Wrap(fmt.Errorf("%w; nothing was changed", err), hint, args...)
 }
 
 // refuseInconclusive returns the error of a check that could not run before the first change.
-func refuseInconclusive(err error, hint string) error {
-	return failure.Inconclusive.Wrap(fmt.Errorf("%w; nothing was changed", err), hint)
+func refuseInconclusive(err error, hint string, args ...any) error {
+	return failure.Inconclusive.Wrap(fmt.Errorf("%w; nothing was changed", err), hint, args...)
 }
 
 // poll calls isReady every second until it returns true without an error, its error is permanent, or the
 // timeout expires. It returns the error of the last call, which can be nil after a timeout. subject
 // names what is awaited in the message that is passed to reportOnce.
 func poll(
-	ctx context.Context, env *session.Env, reportOnce func(string),
+	ctx context.Context, env *session.Env, reportOnce func(format string, args ...any),
 	subject string, timeout time.Duration, isReady func() (bool, error),
 ) error {
 	deadline := env.Now().Add(timeout)
@@ -49,7 +49,7 @@ func poll(
 			return err
 		}
 
-		reportOnce(fmt.Sprintf("waiting up to %s for %s", timeout, subject))
+		reportOnce("waiting up to %s for %s", timeout, subject)
 
 		if err := env.Sleep(ctx, time.Second); err != nil {
 			return err

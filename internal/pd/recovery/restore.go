@@ -223,18 +223,18 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 		return nil
 
 	case id != 0:
-		return refuse(fmt.Errorf("%s belongs to cluster %d, not %d", r.file, b.ClusterID, id), hint)
+		return refuse(fmt.Errorf("%s belongs to cluster %d, not %d", r.file, b.ClusterID, id), "%s", hint)
 
 	case r.sess.Topology == nil:
 		return refuseInconclusive(
 			fmt.Errorf("cannot verify without a topology that %s belongs to this cluster", r.file),
-			hint,
+			"%s", hint,
 		)
 	}
 
 	return refuse(
 		fmt.Errorf("%s belongs to another cluster: none of its stores is in %s", r.file, r.sess.File.Path),
-		hint,
+		"%s", hint,
 	)
 }
 

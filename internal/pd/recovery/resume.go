@@ -133,7 +133,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 			Do: func(ctx context.Context) (string, error) {
 				// PD would make the store Tombstone while it has Regions that PD does not know.
 				if plan.Findings[0].Result != finding.OK {
-					why := fmt.Sprintf("some Regions are still missing; when they are back, run: %v", advice.ScaleIn.On(sess.ClusterArgs, id))
+					why := advice.New("some Regions are still missing; when they are back, run: %v", advice.ScaleIn.On(sess.ClusterArgs, id))
 
 					return "", &change.SkipError{Reason: why}
 				}

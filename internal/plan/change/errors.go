@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -55,7 +56,7 @@ func (e *RefusedError) Reason() string {
 }
 
 // Remediation returns the advice for the finding of [RefusedError.Reason].
-func (e *RefusedError) Remediation() string { return e.blockingFindings()[0].Hint() }
+func (e *RefusedError) Remediation() advice.Advice { return e.blockingFindings()[0].Hint() }
 
 // ForStore returns a refusal with only the findings that concern the given store or the whole cluster, or nil
 // if none of them blocks. e may be nil.
@@ -78,18 +79,16 @@ func (e *RefusedError) blockingFindings() []finding.Finding {
 }
 
 // Hints returns the distinct remediations of the findings that caused the refusal.
-func (e *RefusedError) Hints() (fixes []string) {
+func (e *RefusedError) Hints() (fixes []advice.Advice) {
 	for _, f := range e.blockingFindings() {
-		if fix := f.Hint(); fix != "" {
-			fixes = lists.AppendNew(fixes, fix)
-		}
+		fixes = advice.AppendNew(fixes, f.Hint())
 	}
 
 	return fixes
 }
 
 // Hint returns the result of [RefusedError.Hints] as one line, for advice.FromError.
-func (e *RefusedError) Hint() string { return strings.Join(e.Hints(), "; ") }
+func (e *RefusedError) Hint() advice.Advice { return advice.Join(e.Hints(), "; ") }
 
 // PartialError reports that a plan was only partly applied.
 type PartialError struct {
@@ -135,26 +134,26 @@ func (e *PartialError) Error() string {
 func (e *PartialError) Unwrap() error { return e.Err }
 
 // Hint returns how to resume.
-func (e *PartialError) Hint() string {
+func (e *PartialError) Hint() advice.Advice {
 	if persistent, ok := errors.AsType[*PersistentError](e.Err); ok {
 		return persistent.Hint()
 	}
 
-	return "to resume, run the same command again; completed steps are skipped"
+	return advice.Text("to resume, run the same command again; completed steps are skipped")
 }
 
 // PersistentError is the failure of a step that will fail again until the operator acts.
 type PersistentError struct {
 	Err error
 	// Remediation replaces the advice to run the same command again.
-	Remediation string
+	Remediation advice.Advice
 }
 
 func (e *PersistentError) Error() string { return e.Err.Error() }
 func (e *PersistentError) Unwrap() error { return e.Err }
 
 // Hint returns the remediation.
-func (e *PersistentError) Hint() string { return e.Remediation }
+func (e *PersistentError) Hint() advice.Advice { return e.Remediation.Inline() }
 
 // ClusterChangedError reports that the cluster has changed since the plan was made. Changes describes each
 // difference.
@@ -168,6 +167,6 @@ func (e *ClusterChangedError) Error() string {
 }
 
 // Hint returns how to get a new plan.
-func (e *ClusterChangedError) Hint() string {
-	return "run the command again to create a new plan"
+func (e *ClusterChangedError) Hint() advice.Advice {
+	return advice.Text("run the command again to create a new plan")
 }

@@ -117,7 +117,7 @@ type View struct {
 	// AfterChanges is set if the command has already changed something before this plan.
 	AfterChanges bool
 	// Speed describes the speed with --speed. IsSpeedOnly is set if the plan omits the rest of the scale-in.
-	Speed       string
+	Speed       advice.Advice
 	IsSpeedOnly bool
 	// Repair is nil unless the plan replaces the replicas of dead stores.
 	Repair *RepairView

@@ -191,7 +191,7 @@ func (o *Outcome) setResult(note string, err error) {
 	switch {
 	case err == nil:
 	case skipped:
-		o.Result, o.Note = Skipped, skip.Reason
+		o.Result, o.Note, o.SkipReason = Skipped, skip.Reason.String(), skip.Reason
 	case cluster.IsOutcomeUnknown(err), o.partlyApplied && errors.Is(err, context.Canceled):
 		o.Result, o.Err = Unknown, err
 	default:

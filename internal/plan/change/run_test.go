@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"testing"
+
+	"ebb/internal/analysis/advice"
 )
 
 type lostError struct{ error }
@@ -45,7 +47,7 @@ func TestRunStepResults(t *testing.T) {
 	}{
 		{"done", new(fakeAuditLog), nil, true, Done, nil},
 		{"outcome unknown", new(fakeAuditLog), errLost, true, Unknown, []error{errLost}},
-		{"skipped", new(fakeAuditLog), &SkipError{Reason: "noted"}, true, Skipped, nil},
+		{"skipped", new(fakeAuditLog), &SkipError{Reason: advice.Text("noted")}, true, Skipped, nil},
 		{"the audit log cannot be written", &fakeAuditLog{err: errFull}, nil, false, Failed, []error{errFull}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -93,7 +95,7 @@ func TestRun(t *testing.T) {
 		},
 		{
 			"a step is skipped",
-			map[string]error{"a1": &SkipError{Reason: "why"}},
+			map[string]error{"a1": &SkipError{Reason: advice.Text("why")}},
 			"a1 skipped, a2 done, b1 done, b2 done, last done, always done",
 			nil,
 		},

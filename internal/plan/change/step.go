@@ -3,6 +3,7 @@ package change
 import (
 	"context"
 
+	"ebb/internal/analysis/advice"
 	"ebb/pdclient/cluster"
 )
 
@@ -10,7 +11,7 @@ import (
 type Kind string
 
 // NoUndo is the Undo of an irreversible step.
-const NoUndo = "none"
+var NoUndo = advice.Text("none")
 
 // Step is one change in a plan, with the functions that apply it.
 type Step struct {
@@ -23,7 +24,7 @@ type Step struct {
 	// empty.
 	Object string `json:"-"`
 	// Undo describes how and until when the step can be reverted.
-	Undo string `json:"undo,omitempty"`
+	Undo advice.Advice `json:"undo,omitzero"`
 	// Done is set if the step was already applied.
 	Done bool `json:"already_done,omitempty"`
 	// Regions lists the Regions of a cancel-operators or move-region step.
@@ -63,9 +64,9 @@ type Step struct {
 }
 
 // SkipError is returned by Recheck or Do to skip a step without failing the run.
-type SkipError struct{ Reason string }
+type SkipError struct{ Reason advice.Advice }
 
-func (e *SkipError) Error() string { return e.Reason }
+func (e *SkipError) Error() string { return e.Reason.String() }
 
 // PartialStepError wraps the error of a step that has changed something although it failed or was skipped.
 type PartialStepError struct{ Err error }
@@ -94,9 +95,12 @@ const (
 
 // Outcome is a step with its result.
 type Outcome struct {
-	Step          Step       `json:"step"`
-	Result        StepResult `json:"result"`
-	Err           error      `json:"-"`
-	Note          string     `json:"note,omitempty"`
-	partlyApplied bool       // see PartialStepError
+	Step   Step       `json:"step"`
+	Result StepResult `json:"result"`
+	Err    error      `json:"-"`
+	Note   string     `json:"note,omitempty"`
+	// SkipReason is the Note of a skipped step, with its commands.
+	SkipReason advice.Advice `json:"-"`
+
+	partlyApplied bool // see PartialStepError
 }

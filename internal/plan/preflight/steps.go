@@ -89,9 +89,9 @@ func (p *Builder) AddOfflineMark(offline bool) {
 		return
 	}
 
-	kind, verb, undo := change.StepMarkOffline, "mark as offline", p.Command(advice.CancelOffline).String()
+	kind, verb, undo := change.StepMarkOffline, "mark as offline", p.Command(advice.CancelOffline).Advice()
 	if !offline {
-		kind, verb, undo = change.StepUnmarkOffline, "remove the offline mark", ""
+		kind, verb, undo = change.StepUnmarkOffline, "remove the offline mark", advice.Advice{}
 	}
 
 	p.Plan.Add(change.Step{
