@@ -3,6 +3,7 @@
 package finding
 
 import (
+	"cmp"
 	"slices"
 
 	"ebb/internal/analysis/advice"
@@ -59,6 +60,9 @@ type Finding struct {
 	// help topic.
 	Help string `json:"help,omitempty"`
 
+	// Detail is the rest of a Summary that starts with the name of a node and a colon, for a text that has named the
+	// node. It is "" for any other Summary.
+	Detail string `json:"-"`
 	// Variant distinguishes the dangers that one check can report. It is part of the Key, which is stored
 	// with an approval, so it must stay stable.
 	Variant string `json:"-"`
@@ -67,6 +71,9 @@ type Finding struct {
 	// SpeedOnly is set if the finding reports no danger, only that Regions will move slowly.
 	SpeedOnly bool `json:"-"`
 }
+
+// WithoutNode returns Detail, or else Summary.
+func (f *Finding) WithoutNode() string { return cmp.Or(f.Detail, f.Summary) }
 
 // Hint returns Remediation with its alternatives on one line.
 func (f *Finding) Hint() advice.Advice { return f.Remediation.Inline() }

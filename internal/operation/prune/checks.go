@@ -94,8 +94,8 @@ func (td *teardown) checkHost(err error) {
 		td.Findings[len(td.Findings)-1].Variant = absentVariant
 
 	case missing != nil:
-		td.AddFinding(finding.Inconclusive, "paths",
-			fmt.Sprintf("%s: its data is missing from %s: the disk was wiped, or is not attached", td.name(), strings.Join(missing, ", ")),
+		td.addNodeFinding(finding.Inconclusive, "paths",
+			fmt.Sprintf("its data is missing from %s: the disk was wiped, or is not attached", strings.Join(missing, ", ")),
 			advice.OneOf(advice.Text("attach and mount the disk"), advice.New("if it was wiped: %v", td.confirmCommand(missing))))
 
 	case finding.Verdict(td.Findings) == finding.OK:
@@ -151,7 +151,13 @@ func (td *teardown) describeNotFound() string {
 }
 
 func (td *teardown) refuse(name, summary string, next advice.Advice, evidence ...string) {
-	td.AddFinding(finding.Problem, name, td.name()+": "+summary, next, evidence...)
+	td.addNodeFinding(finding.Problem, name, summary, next, evidence...)
+}
+
+// addNodeFinding adds a finding whose summary is the name of the node, followed by detail.
+func (td *teardown) addNodeFinding(result finding.Result, name, detail string, next advice.Advice, evidence ...string) {
+	td.AddFinding(result, name, td.name()+": "+detail, next, evidence...)
+	td.Findings[len(td.Findings)-1].Detail = detail
 }
 
 // isStoreFound reports whether the inspected machine is the store's. The address alone is no proof: it may
@@ -212,19 +218,18 @@ func (td *teardown) reportUninspected(err error) {
 	td.Unreachable = host.IsUnreachable(err)
 	td.inspectErr = err
 
-	summary, next := fmt.Sprintf("could not inspect host %s of %s", td.SSHAddress, td.name()), td.AdviseOnLogin(err)
-
 	switch {
 	case td.successor != nil:
 		td.refuse(identityCheck, err.Error()+", so ebb cannot reach its old disk", advice.Advice{})
-		return
 	case errors.Is(err, errNoDeployDir):
-		summary = fmt.Sprintf("%s: ebb cannot locate its files on %s", td.name(), td.SSHAddress)
-		next = advice.Text("delete its service and data on the host. Leave the Tombstone record in PD, where it expires " +
-			"after 30 days (PD 6.5 and later): removing it by hand can crash the PD leader if PD has evicted a Tombstone store as slow")
+		td.addNodeFinding(finding.Inconclusive, "host", "ebb cannot locate its files on "+td.SSHAddress,
+			advice.Text("delete its service and data on the host. Leave the Tombstone record in PD, where it expires "+
+				"after 30 days (PD 6.5 and later): removing it by hand can crash the PD leader if PD has evicted a Tombstone store as slow"),
+			err.Error())
+	default:
+		td.AddFinding(finding.Inconclusive, "host",
+			fmt.Sprintf("could not inspect host %s of %s", td.SSHAddress, td.name()), td.AdviseOnLogin(err), err.Error())
 	}
-
-	td.AddFinding(finding.Inconclusive, "host", summary, next, err.Error())
 }
 
 // The names of the checks that decide more than whether the files may be deleted.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -118,7 +117,7 @@ func (td *teardown) warnOfObstacles(obstacles []finding.Finding) {
 
 	for _, other := range obstacles[1:] {
 		if other.Result == finding.Problem {
-			first.Evidence = append(first.Evidence, strings.TrimPrefix(other.Summary, td.name()+": "))
+			first.Evidence = append(first.Evidence, other.WithoutNode())
 		}
 	}
 
@@ -133,7 +132,7 @@ func (td *teardown) warnOfObstacles(obstacles []finding.Finding) {
 		first.Remediation = advice.OneOf(first.Remediation, advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever)))
 	}
 
-	td.AddFinding(result, "host", summary+strings.TrimPrefix(first.Summary, td.name()+": "), first.Remediation, first.Evidence...)
+	td.AddFinding(result, "host", summary+first.WithoutNode(), first.Remediation, first.Evidence...)
 }
 
 // describeEnabledUnit warns of a service that ebb has not disabled.

@@ -72,8 +72,9 @@ type hostPlan struct {
 	DeletesNothing bool
 	// EndsClean is set if no data of the store remains, so that PD's Tombstone record can be removed.
 	EndsClean bool
-	// Reason is the summary of the obstacle for which the host is left to a later prune, or "".
-	Reason string
+	// Reason is the summary of the obstacle for which the host is left to a later prune, or "". Detail is that summary
+	// without the name of the node.
+	Reason, Detail string
 }
 
 // decide returns the plan for a host. isSweep is set for a prune that names no stores. Only the operator abandons
@@ -91,7 +92,7 @@ func decide(in inspection, cleanup job.Cleanup, isSweep bool) hostPlan {
 	isSkipped := isSweep && isSkippedBySweep(in)
 	if cleanup == job.CleanupLater || isSkipped {
 		plan = planWithoutDeletion(in, hostDeferred)
-		plan.Reason = in.Obstacles[0].Summary
+		plan.Reason, plan.Detail = in.Obstacles[0].Summary, in.Obstacles[0].WithoutNode()
 
 		return plan
 	}

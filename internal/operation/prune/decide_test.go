@@ -85,7 +85,7 @@ func TestDecide(t *testing.T) {
 			name:    "later disables the unit although a proof is missing",
 			in:      inspection{IsInTopology: true, IsStoreFound: true, Obstacles: unproven},
 			cleanup: job.CleanupLater,
-			want:    hostPlan{Disposition: hostDeferred, Unit: disableUnit, DeletesNothing: true, Reason: reason},
+			want:    hostPlan{Disposition: hostDeferred, Unit: disableUnit, DeletesNothing: true, Reason: reason, Detail: reason},
 		},
 		{
 			name:    "a unit on the data of another store is not stopped",
@@ -109,7 +109,7 @@ func TestDecide(t *testing.T) {
 			name:    "a prune of all stores skips a deferred host that is still down",
 			in:      inspection{Err: sshexec.ErrUnreachable, Obstacles: uninspected},
 			isSweep: true,
-			want:    hostPlan{Disposition: hostDeferred, DeletesNothing: true, Reason: reason},
+			want:    hostPlan{Disposition: hostDeferred, DeletesNothing: true, Reason: reason, Detail: reason},
 		},
 		{
 			name: "a named host with another store is not given up",
@@ -125,13 +125,13 @@ func TestDecide(t *testing.T) {
 			name:    "a prune of all stores leaves such a host for later",
 			in:      inspection{IsInTopology: true, Obstacles: absent},
 			isSweep: true,
-			want:    hostPlan{Disposition: hostDeferred, DeletesNothing: true, Reason: reason},
+			want:    hostPlan{Disposition: hostDeferred, DeletesNothing: true, Reason: reason, Detail: reason},
 		},
 		{
 			name:    "a prune of all stores disables the unit of a deferred host that it cannot clean",
 			in:      inspection{IsStoreFound: true, Obstacles: readOnly},
 			isSweep: true,
-			want:    hostPlan{Disposition: hostDeferred, Unit: disableUnit, DeletesNothing: true, Reason: reason},
+			want:    hostPlan{Disposition: hostDeferred, Unit: disableUnit, DeletesNothing: true, Reason: reason, Detail: reason},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

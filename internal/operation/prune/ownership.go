@@ -175,8 +175,8 @@ func (td *teardown) reportOwnership(failures []error) {
 		return
 	}
 
-	td.AddFinding(finding.Inconclusive, CheckOwnership,
-		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", td.name(), td.Instance.ManageHost, strings.Join(unproven, ", ")),
+	td.addNodeFinding(finding.Inconclusive, CheckOwnership,
+		fmt.Sprintf("nothing on %s proves that the store owns %s", td.Instance.ManageHost, strings.Join(unproven, ", ")),
 		advice.New("if you have verified the ownership: %v", td.confirmCommand(unproven)),
 		reasons...)
 }
@@ -208,7 +208,7 @@ func (td *teardown) reportProofs() {
 	}
 
 	if best.Basis() != ownership.Empty {
-		td.AddFinding(finding.OK, CheckOwnership, td.name()+": "+best.String(), advice.Advice{})
+		td.addNodeFinding(finding.OK, CheckOwnership, best.String(), advice.Advice{})
 	}
 }
 

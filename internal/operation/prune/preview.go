@@ -184,7 +184,7 @@ func (td *teardown) preview(ctx context.Context, mayRefuse bool) {
 		if !mayRefuse || isTransient(err) {
 			td.Findings[i].Result = finding.Warning
 		} else {
-			td.Findings[i].Summary = "--prune would fail on " + td.name() + ": " + strings.TrimPrefix(f.Summary, td.name()+": ")
+			td.Findings[i].Summary, td.Findings[i].Detail = "--prune would fail on "+td.name()+": "+f.WithoutNode(), ""
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -242,7 +241,11 @@ func reportLeftovers(env *session.Env, td *teardown) {
 		}
 
 	case leftover != "":
-		env.Remarkf("%s still needs cleanup: %s", td.name(), strings.TrimPrefix(leftover, td.name()+": "))
+		if leftover == td.plan.Reason {
+			leftover = td.plan.Detail
+		}
+
+		env.Remarkf("%s still needs cleanup: %s", td.name(), leftover)
 
 		if len(td.Retained) == 0 { // otherwise the error has the command, with its overrides
 			env.NextStepf("to clean up later: %v", td.pruneCommand())
