@@ -84,41 +84,40 @@ func countVotes(r *Region, changing PeerRole, answers func(*Peer) bool) QuorumRe
 // configuration. It prefers the leader that PD reports. If no peer has a quorum, it returns nil and the
 // highest vote counts of any peer. Every quorum verdict is based on elect.
 func elect(r *Region, stores Stores, live func(*Peer) bool) (lead *Peer, before, after QuorumReport) {
-	joint := r.InJointState()
-	try := func(answers func(*Peer) bool) bool {
-		b := countVotes(r, DemotingVoter, answers)
-		a := b
-		if joint {
-			a = countVotes(r, IncomingVoter, answers)
-		}
+	// A witness cannot lead, but its vote is reported even if there is no candidate.
+	before, after = countHalves(r, func(p *Peer) bool { return p.IsWitness && live(p) })
 
-		survives := survivesIn(b, a)
-		if survives || b.Live+a.Live >= before.Live+after.Live {
-			before, after = b, a
-		}
-
-		return survives
+	candidates := append(make([]*Peer, 0, 8), r.PeerOn(r.Leader.StoreID)) // the capacity avoids an allocation
+	for i := range r.Peers {
+		candidates = append(candidates, &r.Peers[i])
 	}
 
-	try(func(p *Peer) bool { return p.IsWitness && live(p) }) // a witness cannot lead
-
-	leader := r.PeerOn(r.Leader.StoreID)
-	for i := -1; i < len(r.Peers); i++ {
-		c := leader
-		if i >= 0 {
-			c = &r.Peers[i]
-		}
-
+	for _, c := range candidates {
 		if c == nil || c.Role == Learner || c.IsWitness || !live(c) {
 			continue
 		}
 
-		if try(func(p *Peer) bool { return live(p) && stores.isConnected(c.StoreID, p.StoreID) }) {
-			return c, before, after
+		b, a := countHalves(r, func(p *Peer) bool { return live(p) && stores.isConnected(c.StoreID, p.StoreID) })
+		if survivesIn(b, a) {
+			return c, b, a
+		}
+
+		if b.Live+a.Live >= before.Live+after.Live {
+			before, after = b, a
 		}
 	}
 
 	return nil, before, after
+}
+
+// countHalves counts the votes in the old and in the new configuration. They differ only in a joint state.
+func countHalves(r *Region, answers func(*Peer) bool) (before, after QuorumReport) {
+	before = countVotes(r, DemotingVoter, answers)
+	if !r.InJointState() {
+		return before, before
+	}
+
+	return before, countVotes(r, IncomingVoter, answers)
 }
 
 // isLeader reports whether a peer is the leader that PD names.
