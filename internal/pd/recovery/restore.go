@@ -173,8 +173,10 @@ func (r *restorer) apply(ctx context.Context) error {
 		r.env.NextStepf("restart all PDs, and make them reachable for the stores")
 	}
 
-	for _, f := range lists.Without(r.plan.Findings[1:], isClockProblem) {
-		r.env.NextStepf("%s", f.Remediation)
+	for _, f := range lists.Without(r.plan.Findings, isClockProblem) {
+		if f.Result != finding.OK {
+			r.env.NextStepf("%v", f.Remediation)
+		}
 	}
 
 	r.env.NextStepf("when the stores are back, resume scheduling: %v", advice.PDResume.On(r.sess.ClusterArgs))

@@ -49,7 +49,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) er
 	err := poll(ctx, r.Env(), r.Env().ProgressOnce, "PD and the stores", opts.Timeout, func() (ready bool, err error) {
 		plan, err = resumer.plan(ctx, resumer.sess)
 
-		return err != nil || plan == nil || plan.Findings[0].Result == finding.OK, err
+		return err != nil || plan == nil || isClusterBack(plan), err
 	})
 	if err != nil {
 		return err
@@ -69,8 +69,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) er
 	return nil
 }
 
-// plan returns the plan that ends a restore, or nil if no restore has halted scheduling. The first finding
-// of the plan is OK only if all stores and Regions are back.
+// plan returns the plan that ends a restore, or nil if no restore has halted scheduling.
 func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan, error) {
 	saved, err := sess.PD.Keys().Value(ctx, pdkeys.SchedulingKey)
 	if saved == nil {
@@ -132,7 +131,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 			Text:    fmt.Sprintf("set store %d Offline again", id),
 			Do: func(ctx context.Context) (string, error) {
 				// PD would make the store Tombstone while it has Regions that PD does not know.
-				if plan.Findings[0].Result != finding.OK {
+				if !isClusterBack(plan) {
 					why := advice.New("some Regions are still missing; when they are back, run: %v", advice.ScaleIn.On(sess.ClusterArgs, id))
 
 					return "", &change.SkipError{Reason: why}
@@ -160,6 +159,12 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 	})
 
 	return plan, nil
+}
+
+// isClusterBack reports whether a plan has found all stores and Regions.
+func isClusterBack(plan *change.Plan) bool {
+	isMissing := func(f finding.Finding) bool { return f.Name == riskMissingStores && f.Result != finding.OK }
+	return !slices.ContainsFunc(plan.Findings, isMissing)
 }
 
 // checkUnchanged plans again, and returns an error if there is a warning or a problem that was not shown.
