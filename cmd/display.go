@@ -93,7 +93,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		return pdErr
 	}
 
-	doc := render.NewDisplay(inv)
+	doc := render.NewListing(inv)
 
 	if inv.Snapshot != nil {
 		doc.Limits = inv.Limits.Statuses()

@@ -16,15 +16,15 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// NewDisplay returns the document of ebb display: the inventory's report, with a headline if stores
+// NewListing returns the document of ebb display: the inventory's listing, with a headline if stores
 // are being scaled in.
-func NewDisplay(inv *display.Inventory) *display.Listing {
-	report := display.NewReport(inv)
+func NewListing(inv *display.Inventory) *display.Listing {
+	listing := display.NewListing(inv)
 	if inv.Snapshot != nil && !inv.Leaving.Done() {
-		report.Headline = Headline(inv.Leaving)
+		listing.Headline = Headline(inv.Leaving)
 	}
 
-	return report
+	return listing
 }
 
 // Display prints the table of nodes. If the terminal is too short, it replaces the nodes that are Up with

@@ -121,7 +121,7 @@ func newTestInventory(t *testing.T) *display.Inventory {
 func showEscapes(s string) string { return strings.ReplaceAll(s, "\x1b", "␛") }
 
 func TestDisplay(t *testing.T) {
-	doc := NewDisplay(newTestInventory(t))
+	doc := NewListing(newTestInventory(t))
 	data, err := json.MarshalIndent(doc, "", "  ")
 	if err != nil {
 		t.Fatal(err)

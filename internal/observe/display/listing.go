@@ -110,9 +110,9 @@ type Progress struct {
 	TimeLeft         *time.Duration `json:"time_left_ns"`
 }
 
-// NewReport builds the report. Nodes are sorted by role, host and port, as in tiup. Stores that are not in
+// NewListing builds the listing. Nodes are sorted by role, host and port, as in tiup. Stores that are not in
 // the topology come last. Headline is left to the caller.
-func NewReport(inv *Inventory) *Listing {
+func NewListing(inv *Inventory) *Listing {
 	r := &Listing{
 		SchemaVersion: cluster.SchemaVersion,
 		Type:          "display",
