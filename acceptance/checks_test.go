@@ -1,6 +1,7 @@
 package acceptance
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // runFinalChecks ends every scenario. TestChecksDetectDamage shows that each check can fail.
@@ -24,6 +26,23 @@ func (c *cluster) runFinalChecks() {
 		func() { c.must(c.checkTopology()) },
 		func() { c.must(c.checkReload()) },
 	)
+}
+
+// checkRowsAfterFailure reports whether a failed scenario has also lost data, if TiDB answers. The other checks would
+// only repeat the failure.
+func (c *cluster) checkRowsAfterFailure() {
+	c.writer.stop()
+
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+
+	if _, err := c.db.ExecContext(ctx, "select count(*) from data"); err != nil {
+		c.t.Errorf("could not verify the rows: %v", err)
+		return
+	}
+
+	c.must(c.checkRows())
+	c.t.Log("no row was lost")
 }
 
 // runAll calls the functions in order. It defers them, so that t.Fatal in one does not skip the others.

@@ -105,6 +105,7 @@ func (c *cluster) prepare() {
 
 	c.t.Cleanup(func() {
 		if c.t.Failed() {
+			c.checkRowsAfterFailure()
 			return
 		}
 
