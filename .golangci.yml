@@ -87,6 +87,8 @@ linters:
         foundations:
           list-mode: lax
           files: ["**/internal/text/**", "**/internal/x/**", "**/internal/cli/**", "!$test", "!**/*test/*.go"]
+          allow:
+            - ebb/internal/text/prose
           deny:
             - pkg: ebb
               desc: these packages know nothing about clusters
