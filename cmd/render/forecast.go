@@ -170,10 +170,10 @@ func printForecast(
 var addressInName = regexp.MustCompile(` \(\S+:\d+\)`)
 
 // omitFindings returns the sentences that the verdict has not already printed as findings.
-func omitFindings(sentences []string, findings []finding.Finding) []string {
-	return lists.Without(sentences, func(text string) bool {
+func omitFindings(sentences []advice.Advice, findings []finding.Finding) []advice.Advice {
+	return lists.Without(sentences, func(sentence advice.Advice) bool {
 		return slices.ContainsFunc(findings, func(f finding.Finding) bool {
-			return strings.HasPrefix(addressInName.ReplaceAllString(f.Summary, ""), text)
+			return strings.HasPrefix(addressInName.ReplaceAllString(f.Summary, ""), sentence.String())
 		})
 	})
 }
@@ -205,14 +205,19 @@ func describeWeights(all []placement.StoreWeights, engines map[cluster.Engine]bo
 	return sentences
 }
 
-// describeDuration returns the least time that the store limits allow for a scale-in, and its basis. It adds the
-// time with --speed auto if that is much shorter.
-func describeDuration(o *placement.Forecast, view *change.View) []string {
-	const until = " until the problem above is fixed"
-
+// describeDuration returns how long the repair or the scale-in takes.
+func describeDuration(o *placement.Forecast, view *change.View) []advice.Advice {
 	if sentences := describeRepair(view); sentences != nil {
 		return sentences
 	}
+
+	return lists.Map(describeLeastDuration(o, view), advice.Text)
+}
+
+// describeLeastDuration returns the least time that the store limits allow for a scale-in, and its basis. It adds the
+// time with --speed auto if that is much shorter.
+func describeLeastDuration(o *placement.Forecast, view *change.View) []string {
+	const until = " until the problem above is fixed"
 
 	own := placement.EstimateOf(o.MinDuration, o.LimitBottleneck)
 
@@ -248,29 +253,29 @@ func describeDuration(o *placement.Forecast, view *change.View) []string {
 }
 
 // describeRepair returns how long replicas stay missing, and how to shorten that. It returns nil without an estimate.
-func describeRepair(view *change.View) []string {
+func describeRepair(view *change.View) []advice.Advice {
 	repair := view.Repair
 	if repair == nil || repair.Estimate == nil {
 		return nil
 	}
 
-	sentences := []string{
-		"replicas will be missing for " + humanize.FormatMinimum(repair.Estimate.TimeLeft) + " at the current limit",
-		repair.Estimate.Basis,
+	sentences := []advice.Advice{
+		advice.New("replicas will be missing for %s at the current limit", humanize.FormatMinimum(repair.Estimate.TimeLeft)),
+		advice.Text(repair.Estimate.Basis),
 	}
 
 	if repair.UnknownTimeReason != "" {
-		sentences = append(sentences, "uncertain: "+repair.UnknownTimeReason)
+		sentences = append(sentences, advice.Text("uncertain: "+repair.UnknownTimeReason))
 	}
 
 	switch {
 	case !view.Speed.IsZero():
 		return sentences
-	case repair.UntunableReason != "":
-		return append(sentences, "ebb cannot raise the speed: "+repair.UntunableReason)
+	case !repair.UntunableReason.IsZero():
+		return append(sentences, advice.New("ebb cannot raise the speed: %v", repair.UntunableReason))
 	}
 
-	return append(sentences, "to shorten the repair, use "+view.FormatOption(advice.Speed("auto")))
+	return append(sentences, advice.Text("to shorten the repair, use "+view.FormatOption(advice.Speed("auto"))))
 }
 
 // describeFaultTolerance describes the effect of one more failure on the moved Regions. It omits anything

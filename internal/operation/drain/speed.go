@@ -29,45 +29,45 @@ func PlanSpeed(sess *session.Session, plan *change.Plan, forecast *placement.For
 
 	isSupported := tune.CheckSupported(sess.Snap) == nil && sess.Snap.HasWriteLatency()
 
-	text := "raised gradually while write latency stays normal"
+	text := advice.Text("raised gradually while write latency stays normal")
 	if speed == job.MaxSpeed {
-		text = "as fast as disks and network allow; queries will be slower"
+		text = advice.Text("as fast as disks and network allow; queries will be slower")
 	}
 
 	if err := tune.CheckTunable(sess.Snap, plan.StoreIDs(), speed == job.MaxSpeed); err != nil {
 		forecast.MaxSpeedDuration = forecast.MinDuration
 
-		why := err.Error()
+		why := advice.Text(err.Error())
 		if !isSupported {
-			why += describeManualSpeed(sess, forecast.LimitBottleneck.Stores)
+			why = advice.New("%v%v", why, describeManualSpeed(sess, forecast.LimitBottleneck.Stores))
 		}
 
 		if !isSupported && isRepair {
 			plan.View.Repair.UntunableReason = why
 		}
 
-		text = "not raised: " + why
+		text = advice.New("not raised: %v", why)
 		if isSupported { // the tuner tries again
-			text = "not raised for now: " + why
+			text = advice.New("not raised for now: %v", why)
 		}
 	}
 
 	if speed != job.DefaultSpeed {
-		plan.View.Speed = advice.Text(text)
+		plan.View.Speed = text
 	}
 }
 
-// describeManualSpeed returns a further sentence with the command that raises the limit of a slow store, or "".
-func describeManualSpeed(sess *session.Session, slow []cluster.StoreID) string {
+// describeManualSpeed returns a further sentence with the command that raises the limit of a slow store, if there is one.
+func describeManualSpeed(sess *session.Session, slow []cluster.StoreID) advice.Advice {
 	url := sess.Snap.LeaderURL()
 	if len(slow) == 0 || url == "" {
-		return ""
+		return advice.Advice{}
 	}
 
 	configured := tune.ConfiguredLimit(sess.Snap, slow[0]).AddPeer
+	command := fmt.Sprintf("%s store limit %d %.0f add-peer", sess.PDCtlCommand(url), slow[0], 2*configured)
 
-	return fmt.Sprintf(". To raise it manually (restore %.0f afterwards): %s store limit %d %.0f add-peer",
-		configured, sess.PDCtlCommand(url), slow[0], 2*configured)
+	return advice.New(". To raise it manually (restore %.0f afterwards): %v", configured, advice.Run(command))
 }
 
 // WithoutTuner is the clause of [Monitor.WithoutEbb] for an operation that raises the speed.

@@ -136,8 +136,8 @@ type RepairView struct {
 	Estimate *placement.Estimate
 	// UnknownTimeReason is why the store limits do not predict the time, or "".
 	UnknownTimeReason string
-	// UntunableReason is why --speed auto cannot shorten the repair on this cluster, and what can; otherwise "".
-	UntunableReason string
+	// UntunableReason is why --speed auto cannot shorten the repair on this cluster, and what can; otherwise zero.
+	UntunableReason advice.Advice
 }
 
 // FormatOption returns a flag for a suggestion, after the name of its command if that is another one.
