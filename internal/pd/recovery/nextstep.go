@@ -156,9 +156,10 @@ func (r *restorer) refuseRollback() error {
 // or of another one. The exception is data that an interrupted restore of the same backup has written to a majority.
 func (r *restorer) findStepForLostPDs(ctx context.Context) (int, error) {
 	if r.hosts == nil {
-		hints := append(failure.Hints(r.loginErr), advice.New("or run the steps manually: %v prints the commands", advice.DryRun))
+		logIn := advice.Join(failure.Hints(r.loginErr), "; ")
 
-		return 0, refuseInconclusive(r.loginErr, "%v", advice.Join(hints, "; "))
+		return 0, refuseInconclusive(r.loginErr, "%v",
+			advice.OneOf(logIn, advice.New("run the steps manually: %v prints the commands", advice.DryRun)))
 	}
 
 	const override = "; to discard that data, add " + advice.FlagAcceptRisk + " " + riskOldData
