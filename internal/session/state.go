@@ -33,14 +33,11 @@ type StateStorage struct {
 	preloaded atomic.Pointer[preloadedKeys]
 }
 
-// UndoPrefix is the key prefix of undo records in the state storage. The store ID follows it.
-const UndoPrefix = state.UndoPrefix
-
 // UndoRecords returns the earlier settings of the stores that ebb has taken offline, from any machine.
 // A record exists until cancel-offline has completed.
 func (c *Conn) UndoRecords(ctx context.Context) (state.UndoRecords, error) {
 	history := make(state.UndoRecords)
-	err := state.Read(ctx, c.State, UndoPrefix, func(_ string, s state.UndoRecord) {
+	err := state.Read(ctx, c.State, state.UndoPrefix, func(_ string, s state.UndoRecord) {
 		history[s.StoreID] = s
 	})
 

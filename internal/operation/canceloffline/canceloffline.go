@@ -433,7 +433,7 @@ func (c *canceller) planWithdrawals(p *reconcile.Pass, jobs *reconcile.Jobs) (st
 func deleteRecords(ctx context.Context, sess *session.Session, ids []cluster.StoreID) error {
 	var errs []error
 	for _, id := range ids {
-		errs = append(errs, state.Delete(ctx, sess.State, session.UndoPrefix+id.String()), state.DeleteDisk(ctx, sess.State, id))
+		errs = append(errs, state.Delete(ctx, sess.State, state.UndoPrefix+id.String()), state.DeleteDisk(ctx, sess.State, id))
 	}
 
 	return errors.Join(errs...)
