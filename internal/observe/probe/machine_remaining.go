@@ -62,7 +62,9 @@ func NoteMachineNeeds(ctx context.Context, sess *session.Session, leaving []topo
 // because the next step of an operator is often to switch these machines off. For the machines without a store, the
 // messages end with the risks of removing their nodes, and one tiup command that does it.
 func ReportRemainingNodes(ctx context.Context, r *reconcile.Reconciler) {
-	sess, removed := r.Session(), r.Stores().In(job.Removed).Nodes()
+	// Nodes can have been added or removed during the migration.
+	sess := r.Session().WithCurrentTopology().WithSnapshot(ctx, r.Session().Snap)
+	removed := r.Stores().In(job.Removed).Nodes()
 
 	emptied, others := splitByRemainingStores(ctx, sess, removed)
 	if len(emptied.Hosts)+len(others) == 0 {
