@@ -88,6 +88,9 @@ type Conn struct {
 	// ClusterArgs are the arguments that name this cluster in hints.
 	ClusterArgs advice.ClusterArgs
 
+	// firstTopology is the one that Open has read, or nil. It does not change either.
+	firstTopology *topology.Topology
+
 	clusterID atomic.Uint64
 	// dialTopology is the topology that was loaded last.
 	dialTopology atomic.Pointer[topology.Topology]
@@ -145,7 +148,7 @@ func Open(env Env, opts Options) (*Session, error) {
 	)
 
 	if f := sess.File; f != nil {
-		path = f.Path
+		path, c.firstTopology = f.Path, f.Topology
 		c.TLS = cmp.Or(c.TLS, pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key})
 	}
 
@@ -206,14 +209,28 @@ func (c *Conn) load() (*Session, error) {
 }
 
 // Reload returns a session that shares only the connection with earlier ones. It has the current topology, no snapshot
-// and empty caches. The errors are those of [Open].
+// and empty caches. The errors are those of [Open], and [pdclient.ErrOtherCluster] if the file was replaced.
 func (c *Conn) Reload() (*Session, error) {
 	sess, err := c.load()
-	if err == nil {
-		sess.isReloaded = true
+	if err != nil {
+		return nil, err
 	}
 
-	return sess, err
+	if sess.File != nil && areUnrelated(c.firstTopology, sess.Topology) {
+		return nil, failure.WithHint(
+			fmt.Errorf("%w: %s now describes none of its earlier nodes", pdclient.ErrOtherCluster, sess.File.Path),
+			"restore the file, and run the command again")
+	}
+
+	sess.isReloaded = true
+
+	return sess, nil
+}
+
+// areUnrelated reports whether both topologies list PD members, and they have no node in common.
+func areUnrelated(a, b *topology.Topology) bool {
+	isShared := func(in topology.Instance) bool { return b.Instance(in.ID) != nil }
+	return len(a.PDEndpoints()) > 0 && len(b.PDEndpoints()) > 0 && !slices.ContainsFunc(a.Instances, isShared)
 }
 
 // With returns a copy of the session that has another view.
