@@ -145,6 +145,9 @@ func (b *rebuild) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	report := diagnoseWithNewStores(ctx, p.Session, p.Stores.Except(reconcile.Store.HasLeft).IDs(), planner.all)
 	isMarked := planner.pending == nil
 
+	next := planner.offerRecovery(pdctlCommand(p.Session))
+	b.alternatives = planner.plan.Alternatives // they help even if the host cannot be inspected
+
 	onHost, err := b.planOnHost(ctx, p, !isMarked && !planner.all[0].IsReplaced())
 	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return nil, err
@@ -154,7 +157,7 @@ func (b *rebuild) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	// return, and a rebuild that ends earlier must not restrict its later removal.
 	protect := func(ctx context.Context) error { return p.ProtectRebuild(ctx, b.request.Entries(p.Stores)[0]) }
 
-	planner.planRebuild(onHost, protect, pdctlCommand(p.Session))
+	planner.planRebuild(onHost, protect, next)
 
 	c := b.newConfirmation(p, planner, report, "replace store %d with an empty store")
 	c.Plan.Steps = slices.Concat(c.Plan.Steps, onHost.Steps)
@@ -177,11 +180,10 @@ func (b *rebuild) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 }
 
 // planRebuild adds the checks of a rebuild, including those of onHost, and the step that calls protect and marks the
-// store as destroyed. Recommended commands use pdctl.
-func (p *planner) planRebuild(onHost *change.Plan, protect func(context.Context) error, pdctl string) {
+// store as destroyed. next is the advice for Regions without a majority.
+func (p *planner) planRebuild(onHost *change.Plan, protect func(context.Context) error, next advice.Advice) {
 	p.plan.View.IsRebuild = true
 
-	next := p.offerRecovery(pdctl)
 	if p.pending == nil { // the store cannot start again
 		next = advice.Text("start the other dead stores, and keep the old data of this one")
 	}
