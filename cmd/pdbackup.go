@@ -78,7 +78,7 @@ func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) erro
 
 	if o.every > 0 {
 		return backup.Record(ctx, backup.RecordOptions{
-			Dir: o.dir, Keep: o.keep, Every: o.every, Saved: show,
+			Dir: o.dir, Keep: o.keep, Every: o.every, Saved: show, Use: env.lastSession.Store,
 			Open: func() (*session.Session, error) { return o.open(env, args) },
 		})
 	}

@@ -21,6 +21,8 @@ type RecordOptions struct {
 	Every time.Duration
 	// Open opens the cluster. It is called for each snapshot, because the PD members can change.
 	Open func() (*session.Session, error)
+	// Use is called with the session that is recorded, which need not be the one that was opened last.
+	Use func(*session.Session)
 	// Saved is called for each snapshot.
 	Saved func(metadata.Contents) error
 }
@@ -57,6 +59,8 @@ func Record(ctx context.Context, opts RecordOptions) error {
 				sess = reopened
 			}
 
+			opts.Use(sess)
+
 			return sess.PD
 		},
 	}
@@ -68,8 +72,9 @@ func Record(ctx context.Context, opts RecordOptions) error {
 	return nil
 }
 
-// reconnectTimeout bounds the first request of a new connection, during which the recorder saves nothing.
-const reconnectTimeout = 2 * time.Second
+// reconnectTimeout bounds the first request of a new connection, during which the recorder saves nothing. It leaves
+// time to try another member if the first drops packets.
+const reconnectTimeout = 5 * time.Second
 
 // isSameCluster reports whether a new connection reaches the cluster of the current one.
 func isSameCluster(ctx context.Context, reopened, current *session.Session) bool {
