@@ -248,7 +248,7 @@ func TestHelpOfCauses(t *testing.T) {
 }
 
 func TestReflowKeepsExamples(t *testing.T) {
-	const text = "To check a store:\n\n  ebb check prod -N 4 -r --jq .scale_in.safe\n\n  - an item of a list that is too long\n"
+	const text = "To check a store:\n\n  ebb check prod -N 4 -r --jq .scale_in.safe\n\n  - an item\n  - an item of a list that is too long\n"
 
 	want := strings.Replace(text, "that is too", "that is\n  too", 1)
 	if got := reflow(text, 32); got != want {
