@@ -128,7 +128,8 @@ func fitActor(o *ui.Output, actor string) string {
 // isReasonShown reports whether the removal of one of a command's stores has the command's reason.
 func isReasonShown(c state.Operation, removals []*audit.Removal) bool {
 	return slices.ContainsFunc(removals, func(r *audit.Removal) bool {
-		return slices.Contains(c.Stores, r.StoreRef) && strings.Contains(explainRemoval(r), c.Reason)
+		hasReason := c.Reason == r.Reason || r.Cancellation != nil && c.Reason == r.Cancellation.Reason
+		return hasReason && slices.Contains(c.Stores, r.StoreRef)
 	})
 }
 

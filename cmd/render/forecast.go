@@ -2,11 +2,11 @@ package render
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/cli/ui"
@@ -121,7 +121,7 @@ func printForecast(
 		regions := humanize.CountWithNoun(ahead.Regions, "Region")
 
 		printFact(o, "Data", regions+", "+humanize.FormatMiB(ahead.MiB))
-		printFact(o, "Duration", omitFindings(describeDuration(ahead, &view), findings)...)
+		printFact(o, "Duration", omitReportedBasis(describeDuration(ahead, &view), ahead, findings)...)
 	}
 
 	if view.SequentialStores > 1 && ahead.MinDuration > 0 && ahead.CountBlocked(0) == 0 {
@@ -166,16 +166,19 @@ func printForecast(
 	}
 }
 
-// addressInName matches the address in "store 3 (10.0.1.3:20160)".
-var addressInName = regexp.MustCompile(` \(\S+:\d+\)`)
-
-// omitFindings returns the sentences that the verdict has not already printed as findings.
-func omitFindings(sentences []advice.Advice, findings []finding.Finding) []advice.Advice {
-	return lists.Without(sentences, func(sentence advice.Advice) bool {
-		return slices.ContainsFunc(findings, func(f finding.Finding) bool {
-			return strings.HasPrefix(addressInName.ReplaceAllString(f.Summary, ""), sentence.String())
-		})
+// omitReportedBasis returns the sentences without the basis of the forecast, if the verdict has already printed
+// that store limit as a finding.
+func omitReportedBasis(sentences []advice.Advice, ahead *placement.Forecast, findings []finding.Finding) []advice.Advice {
+	isReported := slices.ContainsFunc(findings, func(f finding.Finding) bool {
+		return f.Name == diagnose.CauseAddPeerLimit && slices.Equal(f.Stores, ahead.LimitBottleneck.Stores)
 	})
+
+	estimate := placement.EstimateOf(ahead.MinDuration, ahead.LimitBottleneck)
+	if !isReported || estimate == nil {
+		return sentences
+	}
+
+	return lists.Without(sentences, advice.Text(estimate.Basis).Equal)
 }
 
 // describeWeights lists the stores of the engines whose weights are not the default.

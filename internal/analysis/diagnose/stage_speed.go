@@ -15,6 +15,9 @@ import (
 	"ebb/pdclient/cluster"
 )
 
+// CauseAddPeerLimit names the finding that the add-peer limits of its stores determine the speed.
+const CauseAddPeerLimit = "add-peer-limit"
+
 // speedStage checks for causes that delay Regions without blocking them.
 var speedStage = stage{
 	requirement: "PD moves the Regions at its usual speed",
@@ -22,7 +25,7 @@ var speedStage = stage{
 	needs:       []cluster.Field{FieldRegions, cluster.FieldSchedule},
 	causes: []Cause{
 		{
-			Name:  "add-peer-limit",
+			Name:  CauseAddPeerLimit,
 			Title: "Store limits restrict the speed",
 			check: checkAddPeerLimit,
 		},
