@@ -103,7 +103,7 @@ type Conn struct {
 	isRestored atomic.Bool
 }
 
-// A View is what was read from a cluster. Nothing in it is ever edited, so goroutines can share it.
+// A View is what was read from a cluster. Nothing in it is edited after the read has returned, so goroutines can share it.
 type View struct {
 	// Snap is the snapshot that plans are made from. It is nil if PD has not been read yet.
 	Snap *cluster.Snapshot
@@ -121,7 +121,7 @@ type Session struct {
 	View
 
 	// File edits the topology, and follows its own edits. It is nil if only PD was named. A goroutine that edits the
-	// topology needs a File of its own, from [Conn.Reload].
+	// topology needs a File of its own, from [Conn.Reload]. Decisions use View.Topology, which an edit does not change.
 	File *file.File
 
 	// isHurried is set by [Session.ForDisplay].
@@ -353,6 +353,7 @@ func (c *Conn) acceptCluster(path string, id uint64) error {
 		return err
 	}
 
+	// The client calls this once, and the storage uses its file only after a response of that client.
 	c.State.file.Path = filepath.Join(c.Env.StateDir, "record", fmt.Sprint(id))
 	c.clusterID.Store(id)
 

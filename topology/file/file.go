@@ -252,7 +252,7 @@ func (f *File) setContent(data []byte, t *topology.Topology) {
 // RefreshForWrite reads the file again and checks that it can be written. It returns the error that Write would
 // return. Call it before an edit, and before any other change that requires a later edit.
 //
-// Follow accepts offline marks and removed nodes, which a concurrent scale-in causes. Any other change is
+// It accepts offline marks and removed nodes, which a concurrent scale-in causes. Any other change is
 // [ErrChanged], because it can invalidate the caller's plan: a new node may use a directory that is about
 // to be deleted.
 func (f *File) RefreshForWrite() error {

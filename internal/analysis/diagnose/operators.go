@@ -100,7 +100,7 @@ func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
 	return w
 }
 
-// checkFutileOperators returns the operators waiting for a dead or ignored store, grouped by store.
+// futileOperators returns the operators waiting for a dead or ignored store, grouped by store.
 func (ev *Evidence) futileOperators() []movement.FutileOperators {
 	ignored := map[cluster.StoreID][]cluster.RegionID{}
 

@@ -10,6 +10,10 @@
 //	acquire the lock → refresh → run the preflight checks → compare with the spec
 //	                 → write the undo record → apply → release the lock → verify
 //
+// The Reconciler and its runState belong to the goroutine of the command. A [Background] task and the controller of
+// the store limits run concurrently with it, and get only two things: shared, which lasts for the command, and the
+// ledger of the operation, whose mutex guards the stores and the approval. Each task has a [Pass] of its own.
+//
 // The package has no user interface. It reports events to a [Frontend], which also asks for confirmation,
 // and it returns errors that package failure classifies.
 package reconcile

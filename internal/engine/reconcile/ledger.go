@@ -19,7 +19,7 @@ type ledger struct {
 	// These fields do not change.
 	op      Operation
 	shared  *shared
-	advisor advisor
+	advisor advisor // a copy of the reconciler's, from the start of the operation
 
 	// mu guards the fields below.
 	mu     sync.Mutex

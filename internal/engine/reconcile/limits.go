@@ -95,7 +95,7 @@ func (lr *limitRunner) state() *limits.State { return cmp.Or(lr.controller.State
 func (lr *limitRunner) isIdle() bool { return lr.controller.State() != nil && lr.state().IsEmpty() }
 
 // Limits returns the state of ebb's store limits. The state is at most a few seconds old, and is refreshed whenever
-// a store has changed its phase. A [Background] task must not call it.
+// a store has changed its phase.
 func (p *Pass) Limits(ctx context.Context) *limits.State {
 	lr, run := p.shared.limits, &p.foreground.run
 

@@ -12,7 +12,8 @@ import (
 )
 
 // Pass is the view that one task has of one pass of the reconciler. It belongs to that task, and is valid until the
-// task returns.
+// task returns. A [Background] task must not call Limits, RefreshLimits, AwaitsResume, ResumedAt or HaltReturned, which use
+// the state of the foreground.
 type Pass struct {
 	// Session is the latest one of this task. Only [Pass.Adopt] replaces it.
 	Session *session.Session
@@ -126,7 +127,7 @@ func (p *Pass) Advance(phase job.Phase, stores Stores) {
 			s.isBackedUp = false
 		}
 
-		p.ledger.draining = p.ledger.draining || phase == job.Offline
+		p.ledger.draining = p.ledger.draining || phase == job.Offline // update holds the lock
 	})
 }
 

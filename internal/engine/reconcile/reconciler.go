@@ -98,7 +98,7 @@ type runState struct {
 	limitsProgress int
 }
 
-// shared has what all goroutines of a command use. Its fields do not change, and each is safe for concurrent use.
+// shared has what all goroutines of a command use. No field is assigned again, and each is safe for concurrent use.
 type shared struct {
 	config Config
 	env    *session.Env

@@ -99,8 +99,7 @@ func (r *Reconciler) awaitResume(ctx context.Context) error {
 }
 
 // AwaitsResume reads whether PD awaits ebb pd resume. A task calls it before it concludes anything from a store that
-// is Up again, because PD can have been restored since the pass began. A [Background] task must not
-// call it, nor ResumedAt or HaltReturned.
+// is Up again, because PD can have been restored since the pass began.
 func (p *Pass) AwaitsResume(ctx context.Context) (bool, error) {
 	err := p.foreground.checkRestore(ctx)
 	return p.foreground.restore.awaitsResume, err

@@ -26,7 +26,7 @@ type Store struct {
 	// Busy is set while a background task works on the store.
 	Busy bool
 
-	// index is the position in Reconciler.stores, and nodeID the node when the operation began.
+	// index is the position in ledger.stores, and nodeID the node when the operation began.
 	index  int
 	nodeID string
 	// isDropped is set once the store makes no further progress in this operation.
