@@ -75,7 +75,7 @@ kube:
 test: test-main test-playground test-kube ## run the tests of all modules with -short
 
 # With the default of GOGC, the linker and the tests spend up to a quarter of their time collecting small heaps.
-test-main: deps $(BIN)/testreport
+test-main: deps $(BIN)/testreport ## run the tests of the main module with -short
 	GOGC=400 $(GOTEST) $(SHORT) $(if $(COVER),-coverpkg=./... -coverprofile=$(BIN)/cover.out) ./... | $(REPORT)
 	$(if $(COVER),.ci/cover $(BIN)/cover.out)
 
@@ -91,7 +91,7 @@ race: ## test the main module with the race detector
 
 # The race detector is too slow for all generated cases, but gets a larger sample here than with -short.
 race-long: export CGO_ENABLED := 1
-race-long: $(BIN)/testreport
+race-long: $(BIN)/testreport ## run the slow tests and a larger sample with the race detector
 	@.ci/deps gcc
 	$(GOTEST) -race $(LONG) ./internal/testing/simulation -run '^Test(Simulation|Sequences)$$' -sim.cover sample -seq.cover sample | $(REPORT)
 	$(GOTEST) -race $(LONG) ./cmd/clitest ./cmd/scripttest -run '^TestInterruptedAfterEachStep$$|$(RACE_SLOW)' | $(REPORT)
