@@ -80,21 +80,30 @@ status: {conditions: [{type: Complete, status: "True"}]}
 `
 }
 
-// Edits of deletingBackup. They end with a separator, so that they can be concatenated.
-const (
-	full       = "/none => /full | "
-	denied     = "a2V5LWlk => eA== | "
-	unstarted  = "type: Running => type: Prepare | "
-	shared     = "bucket: elsewhere => bucket: tidb | "
-	jobRuns    = "conditions: [{type: Failed, status: 'True'}] => failed: 2 | "
-	noJob      = "name: clean-nightly, namespace: tidb => name: clean-nightly, namespace: other | "
-	noStatus   = "backupPath: s3://tidb/none => | conditions: [{type: Running => conditions: [] # | " + noJob
-	podRuns    = "phase: Failed => phase: Running | "
-	retain     = "cleanPolicy: Delete => cleanPolicy: Retain | "
-	logBackup  = "backupMode: snapshot => backupMode: log | logSubCommandStatuses: {} => logSubCommandStatuses: "
-	logStarted = "log-start: {phase: Complete}"
-	logStopped = "log-stop: {phase: Complete}"
+// Edits of deletingBackup.
+var (
+	full         = edit{"/none", "/full"}
+	denied       = edit{"a2V5LWlk", "eA=="}
+	unstarted    = edit{"type: Running", "type: Prepare"}
+	shared       = edit{"bucket: elsewhere", "bucket: tidb"}
+	jobRuns      = edit{"conditions: [{type: Failed, status: 'True'}]", "failed: 2"}
+	noJob        = edit{"name: clean-nightly, namespace: tidb", "name: clean-nightly, namespace: other"}
+	noPath       = edit{"backupPath: s3://tidb/none", ""}
+	noConditions = edit{"conditions: [{type: Running", "conditions: [] #"}
+	podRuns      = edit{"phase: Failed", "phase: Running"}
+	retain       = edit{"cleanPolicy: Delete", "cleanPolicy: Retain"}
+	logMode      = edit{"backupMode: snapshot", "backupMode: log"}
 )
+
+// completed returns an edit of deletingBackup that lists commands of a log backup as complete.
+func completed(commands ...string) edit {
+	var statuses []string
+	for _, command := range commands {
+		statuses = append(statuses, command+": {phase: Complete}")
+	}
+
+	return edit{"logSubCommandStatuses: {}", "logSubCommandStatuses: {" + strings.Join(statuses, ", ") + "}"}
+}
 
 // wantReleased checks whether the finalizer of TiDB Operator was removed, and that the other finalizer
 // remains.
@@ -111,50 +120,53 @@ func (w *fixture) wantReleased(released bool) {
 // changes nothing.
 func TestRelease(t *testing.T) {
 	runCases(t, deletingBackup(t), "release backup/nightly --yes", func(w *fixture, e testCase) {
-		w.Cleanup(func() { w.wantReleased(e.code == exitDone) })
+		w.Cleanup(func() { w.wantReleased(e.want.code == exitDone) })
 	}, []testCase{
-		{"empty storage", "", exitDone, "s3://tidb/none/ is empty | still held by other/finalizer"},
-		{"never started", unstarted + denied, exitDone, "BR was never started"},
-		{"log backup that was stopped", logBackup + "{" + logStarted + ", " + logStopped + "}", exitDone, "is empty"},
+		{"empty storage", nil, exits(exitDone, "s3://tidb/none/ is empty", "still held by other/finalizer")},
+		{"never started", []edit{unstarted, denied}, exits(exitDone, "BR was never started")},
+		{"log backup that was stopped", []edit{logMode, completed("log-start", "log-stop")}, exits(exitDone, "is empty")},
 
-		{"data", full, exitRefused, "contains 2 objects, 10 B, with backupmeta"},
-		{"the whole bucket", "/none/ => ''", exitRefused, "3 objects, 15 B, 1 unfinished upload, without backupmeta"},
-		{"a prefix in the bucket", "bucket: tidb, prefix: /none/ => bucket: tidb/full", exitRefused, "2 objects"},
-		{"an unfinished upload", "/none => /began", exitRefused, "1 unfinished upload"},
-		{"never started, but there is data", unstarted + full, exitRefused, "has data"},
-		{"no status, and there is data", noStatus + full, exitRefused, "has data"},
-		{"clean job still runs", jobRuns, exitRefused, "job/clean-nightly of backup/nightly has not finished"},
-		{"a pod still runs", podRuns, exitRefused, "pod/p of backup/nightly has not finished"},
-		{"not being deleted", "deletionTimestamp => creationTimestamp", exitRefused, "not being deleted"},
+		{"data", []edit{full}, exits(exitRefused, "contains 2 objects, 10 B, with backupmeta")},
+		{"the whole bucket", []edit{{"/none/", "''"}}, exits(exitRefused, "3 objects, 15 B, 1 unfinished upload, without backupmeta")},
+		{"a prefix in the bucket", []edit{{"bucket: tidb, prefix: /none/", "bucket: tidb/full"}}, exits(exitRefused, "2 objects")},
+		{"an unfinished upload", []edit{{"/none", "/began"}}, exits(exitRefused, "1 unfinished upload")},
+		{"never started, but there is data", []edit{unstarted, full}, exits(exitRefused, "has data")},
+		{"no status, and there is data", []edit{noPath, noConditions, noJob, full}, exits(exitRefused, "has data")},
+		{"clean job still runs", []edit{jobRuns}, exits(exitRefused, "job/clean-nightly of backup/nightly has not finished")},
+		{"a pod still runs", []edit{podRuns}, exits(exitRefused, "pod/p of backup/nightly has not finished")},
+		{"not being deleted", []edit{{"deletionTimestamp", "creationTimestamp"}}, exits(exitRefused, "not being deleted")},
 
-		{"access denied", denied, exitInconclusive, "Access Denied | must be confirmed interactively"},
-		{"no such bucket", "bucket: tidb => bucket: other", exitInconclusive, "bucket does not exist"},
-		{"no such secret", "secretName: s3 => secretName: none", exitInconclusive, "secrets/none"},
-		{"no storage at the address", "127.0.0.1: => 127.0.0.2:", exitInconclusive, "refused"},
-		{"data of another Backup", unstarted + full + shared, exitInconclusive, "probably from backup/weekly"},
-		{"no status", noStatus + denied, exitInconclusive, "may have been overwritten"},
-		{"only the status of the deletion", "type: Running => type: Scheduled | " + denied, exitInconclusive, "Cannot determine whether"},
-		{"no status, and the storage is empty", noStatus, exitInconclusive, "does not show that it wrote there"},
-		{"storage edited", "s3://tidb/none => s3://tidb/old", exitInconclusive, "wrote to s3://tidb/old"},
-		{"volume snapshots", "snapshot => volume-snapshot", exitInconclusive, "volume snapshots"},
-		{"log backup that runs", logBackup + "{" + logStarted + "}", exitInconclusive, "does not show that it was stopped"},
-		{"log backup that only the deletion calls stopped", logBackup + "{" + logStopped + "}", exitInconclusive, "was stopped"},
+		{"access denied", []edit{denied}, exits(exitInconclusive, "Access Denied", "must be confirmed interactively")},
+		{"no such bucket", []edit{{"bucket: tidb", "bucket: other"}}, exits(exitInconclusive, "bucket does not exist")},
+		{"no such secret", []edit{{"secretName: s3", "secretName: none"}}, exits(exitInconclusive, "secrets/none")},
+		{"no storage at the address", []edit{{"127.0.0.1:", "127.0.0.2:"}}, exits(exitInconclusive, "refused")},
+		{"data of another Backup", []edit{unstarted, full, shared}, exits(exitInconclusive, "probably from backup/weekly")},
+		{"no status", []edit{noPath, noConditions, noJob, denied}, exits(exitInconclusive, "may have been overwritten")},
+		{"only the status of the deletion", []edit{{"type: Running", "type: Scheduled"}, denied},
+			exits(exitInconclusive, "Cannot determine whether")},
+		{"no status, and the storage is empty", []edit{noPath, noConditions, noJob},
+			exits(exitInconclusive, "does not show that it wrote there")},
+		{"storage edited", []edit{{"s3://tidb/none", "s3://tidb/old"}}, exits(exitInconclusive, "wrote to s3://tidb/old")},
+		{"volume snapshots", []edit{{"snapshot", "volume-snapshot"}}, exits(exitInconclusive, "volume snapshots")},
+		{"log backup that runs", []edit{logMode, completed("log-start")}, exits(exitInconclusive, "does not show that it was stopped")},
+		{"log backup that only the deletion calls stopped", []edit{logMode, completed("log-stop")}, exits(exitInconclusive, "was stopped")},
 	})
 }
 
 // The user types the name of the Backup. Without proof, --yes does not replace that.
 func TestReleaseConfirmation(t *testing.T) {
 	for _, test := range []struct {
-		edits, flag string
-		answer      uitest.Reply
-		code        int
+		edits  []edit
+		flag   string
+		answer uitest.Reply
+		code   int
 	}{
-		{"", "", uitest.Typed("remove the finalizer of backup/nightly", "nightly", "nightly"), exitDone},
-		{"", "", uitest.Typed("remove", "nightly", "yes"), exitDeclined},
-		{denied, "", uitest.Typed("may have data", "nightly", "nightly"), exitDone},
-		{denied, "--yes", uitest.Typed("may have data", "nightly", "no"), exitDeclined},
+		{nil, "", uitest.Typed("remove the finalizer of backup/nightly", "nightly", "nightly"), exitDone},
+		{nil, "", uitest.Typed("remove", "nightly", "yes"), exitDeclined},
+		{[]edit{denied}, "", uitest.Typed("may have data", "nightly", "nightly"), exitDone},
+		{[]edit{denied}, "--yes", uitest.Typed("may have data", "nightly", "no"), exitDeclined},
 	} {
-		w := newFixture(t, deletingBackup(t), split(test.edits)...)
+		w := newFixture(t, deletingBackup(t), test.edits...)
 		w.SetTTY(true, false, true)
 		w.kube.prompter = uitest.NewPrompter(t, test.answer)
 
@@ -181,35 +193,47 @@ func TestReleaseWithoutTerminal(t *testing.T) {
 }
 
 func TestStuckBackups(t *testing.T) {
-	const (
-		pullFails = "phase: Failed => phase: Pending, containerStatuses: [{state: {waiting: {reason: ImagePullBackOff}}}]"
-		restore   = "pingcap.com/v1alpha1 => br.pingcap.com/v1alpha1 | kind: Backup => kind: Restore | " +
-			"tidb.pingcap.com/backup-protection => pingcap.com/finalizer | "
+	var (
+		pullFails  = edit{"phase: Failed", "phase: Pending, containerStatuses: [{state: {waiting: {reason: ImagePullBackOff}}}]"}
+		notDeleted = edit{"deletionTimestamp", "creationTimestamp"}
 	)
 
+	asRestore := func(edits ...edit) []edit {
+		return append([]edit{
+			{"pingcap.com/v1alpha1", "br.pingcap.com/v1alpha1"},
+			{"kind: Backup", "kind: Restore"},
+			{"tidb.pingcap.com/backup-protection", "pingcap.com/finalizer"},
+		}, edits...)
+	}
+
 	runCases(t, deletingBackup(t), "stuck", func(*fixture, testCase) {}, []testCase{
-		{"failed clean job", full, exitRefused, "its clean job has failed | kubectl -n tidb delete job clean-nightly | " +
-			"do not change cleanPolicy to Retain | with backupmeta | logs job/clean-nightly"},
-		{"failed clean job, and no data", "", exitRefused, "ebb kube release backup/nightly -n tidb | !delete job"},
-		{"failed clean job, and nothing is known", denied, exitRefused, "delete job | !release"},
-		{"another Backup has the same storage", full + shared, exitRefused, "including the data of backup/weekly"},
+		{"failed clean job", []edit{full},
+			exits(exitRefused, "its clean job has failed", "kubectl -n tidb delete job clean-nightly",
+				"do not change cleanPolicy to Retain", "with backupmeta", "logs job/clean-nightly")},
+		{"failed clean job, and no data", nil, exits(exitRefused, "ebb kube release backup/nightly -n tidb").without("delete job")},
+		{"failed clean job, and nothing is known", []edit{denied}, exits(exitRefused, "delete job").without("release")},
+		{"another Backup has the same storage", []edit{full, shared}, exits(exitRefused, "including the data of backup/weekly")},
 
-		{"Retain for one that has failed", full + noJob + retain, exitRefused, `{"cleanPolicy":"Delete"} | !OnFailure`},
-		{"Retain for a good one", full + noJob + retain + "type: Failed => type: Complete", exitRefused, `:"OnFailure"`},
-		{"namespace is being deleted", full + noJob + `{name: tidb} => {name: tidb, deletionTimestamp: "2026-05-01T02:00:00Z"}`,
-			exitRefused, "blocks the deletion of its namespace | directly in the storage"},
+		{"Retain for one that has failed", []edit{full, noJob, retain},
+			exits(exitRefused, `{"cleanPolicy":"Delete"}`).without("OnFailure")},
+		{"Retain for a good one", []edit{full, noJob, retain, {"type: Failed", "type: Complete"}}, exits(exitRefused, `:"OnFailure"`)},
+		{"namespace is being deleted", []edit{full, noJob, {"{name: tidb}", `{name: tidb, deletionTimestamp: "2026-05-01T02:00:00Z"}`}},
+			exits(exitRefused, "blocks the deletion of its namespace", "directly in the storage")},
 
-		{"clean job runs", jobRuns, exitDone, "is waiting for job/clean-nightly | failed 2 times"},
-		{"a pod still runs on a silent node", podRuns, exitDone, "is waiting for pod/p"},
-		{"clean job does not start", jobRuns + pullFails, exitRefused, "cannot start: ImagePullBackOff."},
-		{"operator does not react", noJob + unstarted + denied, exitRefused, "has not handled | get pods -A | release"},
-		{"secret is missing", full + noJob + "type: Failed => type: RetryFailed", exitRefused,
-			"cannot start the clean job | TiDB Operator: broken"},
-		{"another finalizer", ", tidb.pingcap.com/backup-protection =>", exitRefused, "does not belong to TiDB Operator: other/finalizer"},
+		{"clean job runs", []edit{jobRuns}, exits(exitDone, "is waiting for job/clean-nightly", "failed 2 times")},
+		{"a pod still runs on a silent node", []edit{podRuns}, exits(exitDone, "is waiting for pod/p")},
+		{"clean job does not start", []edit{jobRuns, pullFails}, exits(exitRefused, "cannot start: ImagePullBackOff.")},
+		{"operator does not react", []edit{noJob, unstarted, denied}, exits(exitRefused, "has not handled", "get pods -A", "release")},
+		{"secret is missing", []edit{full, noJob, {"type: Failed", "type: RetryFailed"}},
+			exits(exitRefused, "cannot start the clean job", "TiDB Operator: broken")},
+		{"another finalizer", []edit{{", tidb.pingcap.com/backup-protection", ""}},
+			exits(exitRefused, "does not belong to TiDB Operator: other/finalizer")},
 
-		{"invalid Restore", restore + "type: Running => type: Invalid", exitRefused, "restore/nightly cannot be deleted: it is invalid"},
-		{"Restore that does not begin", restore + "deletionTimestamp => creationTimestamp | type: Failed => type: Scheduled",
-			exitRefused, "has not handled restore/nightly"},
-		{"nothing", "deletionTimestamp => creationTimestamp", exitDone, "No store, scale-in, Backup or Restore is stuck"},
+		{"invalid Restore", asRestore(edit{"type: Running", "type: Invalid"}),
+			exits(exitRefused, "restore/nightly cannot be deleted: it is invalid")},
+		{"Restore that does not begin", asRestore(notDeleted, edit{"type: Failed", "type: Scheduled"}),
+			exits(exitRefused, "has not handled restore/nightly")},
+		{"nothing", []edit{notDeleted},
+			exits(exitDone, "No store, scale-in, Backup or Restore is stuck")},
 	})
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -46,13 +45,9 @@ func applyEdits(t *testing.T, manifest string, edits ...edit) string {
 	return manifest
 }
 
-// newFixture loads the YAML documents in manifest, after it has applied edits of the form "old => new".
-func newFixture(t *testing.T, manifest string, edits ...string) *fixture {
-	manifest += namespace
-	for _, text := range edits {
-		old, now, _ := strings.Cut(text, " =>")
-		manifest = applyEdits(t, manifest, edit{old, strings.TrimPrefix(now, " ")})
-	}
+// newFixture loads the YAML documents in manifest, after it has applied the edits.
+func newFixture(t *testing.T, manifest string, edits ...edit) *fixture {
+	manifest = applyEdits(t, manifest+namespace, edits...)
 
 	var objects []runtime.Object
 	for text := range strings.SplitSeq(manifest, "\n---\n") {
@@ -87,28 +82,27 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// run runs a command line and checks its exit code. The output must contain each text, and must not
-// contain a text that is prefixed with "!".
+// run runs a command line and checks its exit code. The output must contain each text.
 func (w *fixture) run(code int, line string, texts ...string) {
 	w.Helper()
-
-	want := expectation{code: code}
-
-	for _, text := range texts {
-		if bare, isNegated := strings.CutPrefix(text, "!"); isNegated {
-			want.lacks = append(want.lacks, bare)
-		} else {
-			want.has = append(want.has, text)
-		}
-	}
-
-	w.expect(line, want)
+	w.expect(line, exits(code, texts...))
 }
 
 // expectation is the exit code of a command, and the texts that its output has and lacks.
 type expectation struct {
 	code       int
 	has, lacks []string
+}
+
+// exits expects an exit code, and an output that contains each text.
+func exits(code int, texts ...string) expectation {
+	return expectation{code: code, has: texts}
+}
+
+// without also expects that the output contains none of the texts.
+func (e expectation) without(texts ...string) expectation {
+	e.lacks = texts
+	return e
 }
 
 // expect runs a command line and checks its result.
@@ -138,17 +132,11 @@ func (w *fixture) expect(line string, want expectation) {
 	}
 }
 
-// testCase is a row of a test table. The edits of the manifest and the expected texts are separated by " |
-// ".
+// testCase is a row of a test table.
 type testCase struct {
 	name  string
-	edits string
-	code  int
-	want  string
-}
-
-func split(list string) []string {
-	return slices.DeleteFunc(strings.Split(list, " | "), func(s string) bool { return s == "" })
+	edits []edit // of the manifest
+	want  expectation
 }
 
 // runCases runs a command line for each test case, in a new fixture that prepare has set up.
@@ -157,9 +145,9 @@ func runCases(t *testing.T, manifest, line string, prepare func(*fixture, testCa
 		t.Run(e.name, func(t *testing.T) {
 			t.Parallel()
 
-			w := newFixture(t, manifest, split(e.edits)...)
+			w := newFixture(t, manifest, e.edits...)
 			prepare(w, e)
-			w.run(e.code, line, split(e.want)...)
+			w.expect(line, e.want)
 		})
 	}
 }

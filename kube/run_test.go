@@ -91,7 +91,7 @@ data: {ca.crt: %s, tls.crt: %s, tls.key: %s}
 
 	for scheme, options := range map[string][]pdtest.Option{"http": nil, "https": {pdtest.TLS(ours.Server(time.Hour))}} {
 		w := newFixture(t, basic+pdPod+certificate,
-			fmt.Sprintf("{tikv: => {tlsCluster: {enabled: %t}, tikv:", options != nil))
+			edit{"{tikv:", fmt.Sprintf("{tlsCluster: {enabled: %t}, tikv:", options != nil)})
 
 		pd := pdtest.New(t, pdtest.V8_5, options...)
 		pd.AddStores(77)

@@ -33,7 +33,7 @@ var (
 
 // newFivePods returns a fixture with the edited manifest fivePods, and its stores.
 func newFivePods(t *testing.T, edits ...edit) *fixture {
-	w := newFixture(t, applyEdits(t, fivePods, edits...))
+	w := newFixture(t, fivePods, edits...)
 	w.addFiveStores()
 
 	return w
@@ -191,7 +191,7 @@ func TestCancellingNeedsASpecThatKeepsThePod(t *testing.T) {
 	w.setState(5, cluster.Offline)
 
 	for _, flags := range []string{"-N 5", "--yes -N5", "-yN 5", "--node=1,5", "-N 1 -o json --node 5"} {
-		w.run(exitRefused, "run basic -- cancel-offline "+flags, `{"tikv":{"replicas":5}}`, "!started")
+		w.expect("run basic -- cancel-offline "+flags, exits(exitRefused, `{"tikv":{"replicas":5}}`).without("started"))
 	}
 
 	w.run(exitUsage, "run basic -- cancel-offline", "no store given")
@@ -274,11 +274,11 @@ func TestPodWhoseClaimWasDeleted(t *testing.T) {
 
 	w.serveLog("failed to start node: duplicated store address: id:9 , already registered by id:3 ")
 	w.run(exitDone, "display", reason)
-	w.run(exitRefused, "check basic-tikv-2", reason, "!delete --raw")
-	w.run(exitRefused, "stuck", reason, "The claim stays", "-- scale-in -N 3 --wait", "!delete")
+	w.expect("check basic-tikv-2", exits(exitRefused, reason).without("delete --raw"))
+	w.expect("stuck", exits(exitRefused, reason, "The claim stays", "-- scale-in -N 3 --wait").without("delete"))
 
 	w.setState(3, cluster.Offline)
-	w.run(exitDone, "stuck", "watch -N 3", "!cancel-offline")
+	w.expect("stuck", exits(exitDone, "watch -N 3").without("cancel-offline"))
 }
 
 func TestClustersThatSharePD(t *testing.T) {
@@ -298,8 +298,8 @@ spec: {cluster: {name: basic}, tikv: {replicas: 1}}`
 	w.setAddress(7, "basic-tikv-0.basic-tikv-peer.other.svc:20160")
 	w.setState(7, cluster.Offline)
 
-	w.run(exitDone, "--pd= display extra", "extra uses the PD of TidbCluster tidb/basic", "!has no pod")
-	w.run(exitDone, "display basic", "store 6 of TidbCluster tidb/extra", "store 7 of TidbCluster other/basic", "!has no pod")
+	w.expect("--pd= display extra", exits(exitDone, "extra uses the PD of TidbCluster tidb/basic").without("has no pod"))
+	w.expect("display basic", exits(exitDone, "store 6 of TidbCluster tidb/extra", "store 7 of TidbCluster other/basic").without("has no pod"))
 	w.run(exitDone, "stuck", "No store, scale-in")
 
 	newFixture(t, extra).run(exitUnreachable, "--pd= display", "uses the PD of TidbCluster tidb/basic", "--pd")
@@ -401,11 +401,11 @@ metadata:
 	w.addFiveStores()
 
 	installEbb(t, 0)
-	w.run(exitRefused, "run basic -- scale-in -N kv-tikv-abc --yes",
-		"-- check -N 3", "kubectl -n tidb delete tikv kv-abc --wait=false", "cannot be cancelled", "its volumes", "!-- scale-in")
+	w.expect("run basic -- scale-in -N kv-tikv-abc --yes", exits(exitRefused,
+		"-- check -N 3", "kubectl -n tidb delete tikv kv-abc --wait=false", "cannot be cancelled", "its volumes").without("-- scale-in"))
 
 	installEbb(t, exitInconclusive)
-	w.run(exitRefused, "run basic -- scale-in -N kv-tikv-abc --yes", "-- check -N 3", "!kubectl")
+	w.expect("run basic -- scale-in -N kv-tikv-abc --yes", exits(exitRefused, "-- check -N 3").without("kubectl"))
 }
 
 // The spec removes a pod, but TiDB Operator does not act.
@@ -436,7 +436,7 @@ func TestBlockersOfAScaleIn(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 
-			w := newFixture(t, applyEdits(t, threePods, tc.edits...))
+			w := newFixture(t, threePods, tc.edits...)
 			w.pd.AddStores(1, 2, 3)
 
 			tc.want.code = exitRefused

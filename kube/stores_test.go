@@ -64,7 +64,7 @@ func (w *fixture) setState(id cluster.StoreID, state cluster.StoreState) {
 }
 
 func TestDisplay(t *testing.T) {
-	w := newFixture(t, basic+storePod(10, 1, 1)+storePod(0, 2, 4)+storePod(1, 2, 5)+storePod(2, 1, 9)+storePod(3, 1, 0), "replicas: 2 => replicas: 5")
+	w := newFixture(t, basic+storePod(10, 1, 1)+storePod(0, 2, 4)+storePod(1, 2, 5)+storePod(2, 1, 9)+storePod(3, 1, 0), edit{"replicas: 2", "replicas: 5"})
 	w.pd.AddStores(1, 4, 5, 6, 7, 9)
 	w.pd.Silence(5, 181*time.Minute)
 	w.setState(6, cluster.Tombstone)
@@ -119,66 +119,68 @@ func TestOperators(t *testing.T) {
 }
 
 // A force deletion is suggested only if the process is proven to have ended and a replacement pod can run.
-// The node is unreachable, and the store sends no heartbeats unless the name of the case contains "alive".
+// The node is unreachable. The store sends heartbeats in the first table, and none in the second.
 func TestCheck(t *testing.T) {
-	const (
-		works        = `status: Unknown => status: "True"`
-		movable      = " | nodeAffinity: => noAffinity:"
-		shutDown     = "taints: [] => taints: [{key: " + taintShutdown + "}]"
-		outOfService = "taints: [] => taints: [{key: " + taintOutOfService + "}]"
-		deleted      = ` | annotations: {} => deletionTimestamp: "2026-05-01T02:00:00Z"`
+	var (
+		works        = edit{"status: Unknown", `status: "True"`}
+		movable      = edit{"nodeAffinity:", "noAffinity:"}
+		shutDown     = edit{"taints: []", "taints: [{key: " + taintShutdown + "}]"}
+		outOfService = edit{"taints: []", "taints: [{key: " + taintOutOfService + "}]"}
+		deleted      = edit{"annotations: {}", `deletionTimestamp: "2026-05-01T02:00:00Z"`}
 	)
 
-	ended := func(at string) string {
-		return `phase: Running => containerStatuses: [{state: {terminated: {containerID: x, finishedAt: "2026-05-01T` + at + `Z"}}}]`
+	ended := func(at string) edit {
+		return edit{"phase: Running", `containerStatuses: [{state: {terminated: {containerID: x, finishedAt: "2026-05-01T` + at + `Z"}}}]`}
 	}
-	taintedBy := func(manager string) string {
-		return ` | managedFields: [] => managedFields: [{manager: ` + manager + `, time: "2026-05-01T02:00:00Z", fieldsV1: {"f:taints": {}}}]`
+	taintedBy := func(manager string) edit {
+		return edit{"managedFields: []", `managedFields: [{manager: ` + manager + `, time: "2026-05-01T02:00:00Z", fieldsV1: {"f:taints": {}}}]`}
 	}
 
 	manifest := strings.Replace(basic, "replicas: 2", "replicas: 3", 1) + storePod(2, 2, 4)
 
 	runCases(t, manifest, "check basic-tikv-2", func(w *fixture, _ testCase) { w.pd.AddStores(4) }, []testCase{
-		{"alive", movable, exitRefused, `sent a heartbeat to PD 0s ago. Only the kubelet | repair the kubelet | !gracePeriodSeconds | !power off`},
-		{"alive, whatever a person says", outOfService, exitRefused, "is alive"},
-		{"alive, whatever the cloud says", shutDown, exitRefused, "is alive"},
-		{"alive in another process", "nodeName: worker-2 =>", exitRefused, "is alive"},
+		{"alive", []edit{movable},
+			exits(exitRefused, "sent a heartbeat to PD 0s ago. Only the kubelet", "repair the kubelet").without("gracePeriodSeconds",
+				"power off")},
+		{"alive, whatever a person says", []edit{outOfService}, exits(exitRefused, "is alive")},
+		{"alive, whatever the cloud says", []edit{shutDown}, exits(exitRefused, "is alive")},
+		{"alive in another process", []edit{{"nodeName: worker-2", ""}}, exits(exitRefused, "is alive")},
 	})
 
 	runCases(t, manifest, "check basic-tikv-2", func(w *fixture, _ testCase) {
 		w.pd.AddStores(4)
 		w.pd.Silence(4, time.Hour)
 	}, []testCase{
-		{"never scheduled", "nodeName: worker-2 =>", exitDone, "never run"},
-		{"shut down", shutDown + movable, exitDone, `is shut down | "gracePeriodSeconds":0 | !power off`},
-		{"shut down with a local volume", shutDown, exitDone, "exists only on worker-2 | !gracePeriodSeconds"},
-		{"a person says that it is off", outOfService + taintedBy("kubectl-taint"), exitDone, "is really powered off | kubectl-taint set"},
-		{"the person is not known", outOfService + taintedBy("kube-controller-manager"), exitDone, "it has the taint"},
-		{"ended when it was deleted", ended("02:01:00") + deleted, exitDone, "all containers have terminated"},
+		{"never scheduled", []edit{{"nodeName: worker-2", ""}}, exits(exitDone, "never run")},
+		{"shut down", []edit{shutDown, movable}, exits(exitDone, "is shut down", `"gracePeriodSeconds":0`).without("power off")},
+		{"shut down with a local volume", []edit{shutDown}, exits(exitDone, "exists only on worker-2").without("gracePeriodSeconds")},
+		{"a person says that it is off", []edit{outOfService, taintedBy("kubectl-taint")},
+			exits(exitDone, "is really powered off", "kubectl-taint set")},
+		{"the person is not known", []edit{outOfService, taintedBy("kube-controller-manager")}, exits(exitDone, "it has the taint")},
+		{"ended when it was deleted", []edit{ended("02:01:00"), deleted}, exits(exitDone, "all containers have terminated")},
 
-		{"the node works", works + movable, exitRefused, "deleted normally | !gracePeriodSeconds"},
-		{"the kubelet reports trouble", `status: Unknown => status: "False"`, exitRefused, "deleted normally"},
-		{"shut down, and back", shutDown + " | " + works, exitRefused, "kubelet of worker-2 is healthy"},
-		{"said to be off, and working", outOfService + " | " + works, exitRefused, "kubelet of worker-2 is healthy"},
+		{"the node works", []edit{works, movable}, exits(exitRefused, "deleted normally").without("gracePeriodSeconds")},
+		{"the kubelet reports trouble", []edit{{"status: Unknown", `status: "False"`}}, exits(exitRefused, "deleted normally")},
+		{"shut down, and back", []edit{shutDown, works}, exits(exitRefused, "kubelet of worker-2 is healthy")},
+		{"said to be off, and working", []edit{outOfService, works}, exits(exitRefused, "kubelet of worker-2 is healthy")},
 
-		{"both are silent", movable, exitInconclusive, "but may still be up | power off | !gracePeriodSeconds"},
-		{"silent with a local volume", "", exitInconclusive, "exists only on worker-2 | !power off | !gracePeriodSeconds"},
-		{"crashed before it was deleted", ended("01:59:00") + deleted, exitInconclusive, "but may still be up"},
-		{"crashed, and can have been started again", ended("02:01:00"), exitInconclusive, "but may still be up"},
-		{"the node was deleted", "{name: worker-2, => {name: other,", exitInconclusive, "no information about"},
+		{"both are silent", []edit{movable}, exits(exitInconclusive, "but may still be up", "power off").without("gracePeriodSeconds")},
+		{"silent with a local volume", nil,
+			exits(exitInconclusive, "exists only on worker-2").without("power off", "gracePeriodSeconds")},
+		{"crashed before it was deleted", []edit{ended("01:59:00"), deleted}, exits(exitInconclusive, "but may still be up")},
+		{"crashed, and can have been started again", []edit{ended("02:01:00")}, exits(exitInconclusive, "but may still be up")},
+		{"the node was deleted", []edit{{"{name: worker-2,", "{name: other,"}}, exits(exitInconclusive, "no information about")},
 	})
 }
 
 // Three pods run, and the spec has two replicas.
 func TestStuckScaleIns(t *testing.T) {
-	const (
-		three = "replicas: 2 => replicas: 3"
-		event = `
+	const event = `
 ---
 {apiVersion: v1, kind: Event, metadata: {name: e, namespace: tidb}, involvedObject: {name: basic}, reason: FailedScaleIn, message: too few}`
-	)
 
-	begun := `annotations: {} => annotations: {tidb.pingcap.com/scale-in-time: "` + time.Now().Format(time.RFC3339) + `"}`
+	three := edit{"replicas: 2", "replicas: 3"}
+	begun := edit{"annotations: {}", `annotations: {tidb.pingcap.com/scale-in-time: "` + time.Now().Format(time.RFC3339) + `"}`}
 
 	manifest := basic + storePod(0, 1, 1) + storePod(1, 1, 2) + storePod(2, 1, 4) + event
 
@@ -196,19 +198,22 @@ func TestStuckScaleIns(t *testing.T) {
 	}
 
 	runCases(t, manifest, "stuck", withStore4(cluster.Up), []testCase{
-		{"Up", "", exitRefused, "The scale-in of basic has not started | FailedScaleIn: too few"},
-		{"Up while leaders move", begun, exitDone, "is evicting the leaders from pod/basic-tikv-"},
+		{"Up", nil, exits(exitRefused, "The scale-in of basic has not started", "FailedScaleIn: too few")},
+		{"Up while leaders move", []edit{begun}, exits(exitDone, "is evicting the leaders from pod/basic-tikv-")},
 	})
 
 	runCases(t, manifest, "stuck", withStore4(cluster.Offline), []testCase{
-		{"Offline", "", exitDone, "ebb kube run basic -n tidb -- watch -N 4"},
+		{"Offline", nil, exits(exitDone, "ebb kube run basic -n tidb -- watch -N 4")},
 	})
 
 	runCases(t, manifest, "stuck", withStore4(cluster.Tombstone), []testCase{
-		{"Tombstone", "", exitDone, "TiDB Operator is removing pod/basic-tikv-2"},
-		{"Tombstone without a label", `store-id: "4" => store-id: "" | phase: Running => conditions: [{type: Ready, status: "True"}]`, exitRefused, "store-id=4 --overwrite"},
-		{"Tombstone that was not asked for", three, exitRefused, "the spec keeps pod/basic-tikv-2 | keep the volumes | !kubectl"},
-		{"Tombstone and a new pod of its name", three + " | Running => Pending | 2020-01-01 => 2100-01-01", exitDone, "has not registered a new store | !kubectl"},
+		{"Tombstone", nil, exits(exitDone, "TiDB Operator is removing pod/basic-tikv-2")},
+		{"Tombstone without a label", []edit{{`store-id: "4"`, `store-id: ""`}, {"phase: Running", `conditions: [{type: Ready, status: "True"}]`}},
+			exits(exitRefused, "store-id=4 --overwrite")},
+		{"Tombstone that was not asked for", []edit{three},
+			exits(exitRefused, "the spec keeps pod/basic-tikv-2", "keep the volumes").without("kubectl")},
+		{"Tombstone and a new pod of its name", []edit{three, {"Running", "Pending"}, {"2020-01-01", "2100-01-01"}},
+			exits(exitDone, "has not registered a new store").without("kubectl")},
 	})
 }
 
@@ -241,12 +246,12 @@ metadata: {name: x, namespace: tidb, labels: {pingcap.com/cluster: basic, pingca
 	w.setState(4, cluster.Tombstone)
 	w.run(exitRefused, "stuck", "pod/x is to be removed", "is paused")
 
-	w = newFixture(t, manifest, "paused: true => paused: false")
+	w = newFixture(t, manifest, edit{"paused: true", "paused: false"})
 	w.pd.AddStores(4)
 	w.setState(4, cluster.Tombstone)
 	w.run(exitDone, "stuck", "TiDB Operator is removing pod/x")
 
-	w = newFixture(t, manifest, "offline: true => offline: false")
+	w = newFixture(t, manifest, edit{"offline: true", "offline: false"})
 	w.pd.AddStores(4)
 	w.run(exitRefused, "stuck", "has not started", "is paused")
 }
