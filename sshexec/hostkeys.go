@@ -302,20 +302,12 @@ func (v *hostKeyVerifier) changedKeyError(name string, key ssh.PublicKey, listed
 		return err
 	}
 
-	return &listedKeyError{err, shellword.Join("ssh-keygen", "-R", name, "-f", listed.file)}
+	return &failure{
+		error:   err,
+		hint:    otherMachineHint + "; if it was reinstalled: ",
+		command: shellword.Join("ssh-keygen", "-R", name, "-f", listed.file),
+	}
 }
-
-// A listedKeyError refuses a host because of a key in a file, from which command removes it.
-type listedKeyError struct {
-	error
-	command string
-}
-
-func (e *listedKeyError) Unwrap() error { return e.error }
-func (e *listedKeyError) Hint() string {
-	return otherMachineHint + "; if it was reinstalled: " + e.command
-}
-func (e *listedKeyError) HintCommand() string { return e.command }
 
 // acceptNew accepts the key of an unknown host, unless the host has shown another key to this pool.
 // If the key cannot be saved, the host is unknown again to the next pool.

@@ -94,7 +94,7 @@ func (r *route) authenticationError(ids *identities, err error) error {
 		return &passphraseError{ids.opaque[0]}
 	}
 
-	return &failure{fmt.Errorf("log in to %s: %w%s", r, err, ids.details), ErrNoKey, hint}
+	return &failure{error: fmt.Errorf("log in to %s: %w%s", r, err, ids.details), kind: ErrNoKey, hint: hint}
 }
 
 func (ids *identities) skip(source string, reason error) {

@@ -44,6 +44,21 @@ func TestHostKeys(t *testing.T) {
 	s.pool(t).checkLogin("never seen, and strict", s.address, "unknown host")
 }
 
+// The error for a changed key has the command that removes the old one.
+func TestChangedKeyHasACommand(t *testing.T) {
+	t.Parallel()
+
+	s, other := startSSHD(t), startSSHD(t)
+	stranger := strings.Replace(other.knownHostsLine("ed25519"), other.port, s.port, 1)
+
+	err := s.pool(t, stranger).checkLogin("changed key", s.address, "the key has changed")
+
+	command := "ssh-keygen -R '[127.0.0.1]:" + s.port + "' -f " + s.file("known_hosts")
+	if hint := hintOf(err); !strings.HasSuffix(hint, command) {
+		t.Errorf("hint = %q, want it to end with %q", hint, command)
+	}
+}
+
 // A pool detects a changed host key even if no keys are saved, so that a check made on one machine never
 // authorizes a change on another.
 func TestHostKeyChangesBetweenLogins(t *testing.T) {

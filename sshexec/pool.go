@@ -47,20 +47,22 @@ var (
 	ErrIndirect = errors.New("the host may still be up, because ebb connects through a jump host")
 )
 
-// failure is an error without an exit status. kind and hint are optional.
+// failure is an error without an exit status. kind, hint and command are optional.
 type failure struct {
 	error
-	kind error
-	hint string
+	kind    error
+	hint    string
+	command string // for a shell; it follows hint
 }
 
 func (e *failure) Unwrap() error        { return e.error }
 func (e *failure) Is(kind error) bool   { return kind == e.kind }
 func (e *failure) OutcomeUnknown() bool { return e.Is(ErrOutcomeUnknown) }
-func (e *failure) Hint() string         { return e.hint }
+func (e *failure) Hint() string         { return e.hint + e.command }
+func (e *failure) HintCommand() string  { return e.command }
 
 func errorWithHint(hint, format string, args ...any) error {
-	return &failure{fmt.Errorf(format, args...), nil, hint}
+	return &failure{error: fmt.Errorf(format, args...), hint: hint}
 }
 
 // ExitError is returned for a command that exited with a nonzero status.
@@ -233,7 +235,7 @@ type pooledHost struct {
 func (m *pooledHost) String() string { return m.User + "@" + net.JoinHostPort(m.host, m.port) }
 
 func (m *pooledHost) unreachable(err error) error {
-	return &failure{fmt.Errorf("connect to %s: %w", m, err), ErrUnreachable, ""}
+	return &failure{error: fmt.Errorf("connect to %s: %w", m, err), kind: ErrUnreachable}
 }
 
 // Login runs commands on one host.

@@ -193,16 +193,16 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 
 	if cmd.ReadOnly {
 		return "", &failure{
-			fmt.Errorf("query %s: %w", s, a.err),
-			ErrNoResponse,
-			"nothing was changed on the host; run the command again",
+			error: fmt.Errorf("query %s: %w", s, a.err),
+			kind:  ErrNoResponse,
+			hint:  "nothing was changed on the host; run the command again",
 		}
 	}
 
 	return "", &failure{
-		fmt.Errorf("run %s on %s: %w; it may still be running", cmd.Argv[0], s, a.err),
-		ErrOutcomeUnknown,
-		"the command may have run; check the host before you retry",
+		error: fmt.Errorf("run %s on %s: %w; it may still be running", cmd.Argv[0], s, a.err),
+		kind:  ErrOutcomeUnknown,
+		hint:  "the command may have run; check the host before you retry",
 	}
 }
 

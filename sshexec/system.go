@@ -299,7 +299,7 @@ func (r *route) programError(stderr string) error {
 
 	switch {
 	case strings.Contains(messages, "Permission denied ("): // the methods of authentication follow
-		return &failure{fmt.Errorf("log in to %s: ssh failed: %s", r, messages), ErrNoKey, batchModeHint}
+		return &failure{error: fmt.Errorf("log in to %s: ssh failed: %s", r, messages), kind: ErrNoKey, hint: batchModeHint}
 	case containsAny(messages, refusalMessages):
 		return errorWithHint(batchModeHint, "log in to %s: ssh failed: %s", r, messages)
 	case isHangUp && (isNetworkFailure || r.proxy == "" || !hasUnknownMessage(stderr)):
@@ -309,8 +309,9 @@ func (r *route) programError(stderr string) error {
 	}
 
 	err := &failure{
-		error: fmt.Errorf("log in to %s: ssh or its proxy failed: %s", r, messages),
-		hint:  "check ssh and ssh_config on this machine: " + shellword.Join("ssh", "-v", "-l", r.User, "-p", r.port, r.host),
+		error:   fmt.Errorf("log in to %s: ssh or its proxy failed: %s", r, messages),
+		hint:    "check ssh and ssh_config on this machine: ",
+		command: shellword.Join("ssh", "-v", "-l", r.User, "-p", r.port, r.host),
 	}
 	if isHangUp { // the message may be only the banner of a jump host, so the login is retried
 		err.kind = errHungUp

@@ -12,7 +12,7 @@ type hinted interface {
 }
 
 // A libraryError has a hint, and is from a package that cannot use this one. If the hint ends with a command, the error
-// also has a method HintCommand that returns that end.
+// also has a method HintCommand that returns that end. HintCommand can return "".
 type libraryError interface {
 	error
 	Hint() string
@@ -25,7 +25,7 @@ func HintOf(err error) Advice {
 		return err.Hint()
 
 	case libraryError:
-		if end, ok := err.(interface{ HintCommand() string }); ok {
+		if end, ok := err.(interface{ HintCommand() string }); ok && end.HintCommand() != "" {
 			return New("%s%v", strings.TrimSuffix(err.Hint(), end.HintCommand()), Run(end.HintCommand()))
 		}
 
