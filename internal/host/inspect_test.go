@@ -55,7 +55,8 @@ func TestInspectFindsProcesses(t *testing.T) {
 			t.Errorf("processes %q, want only %d", processes, pid)
 		}
 
-		if slices.Equal(seen.Ports, d.Instance.Ports[:1]) != listens {
+		// /proc/net/tcp is read in parts, and can list a socket twice while other tests open theirs.
+		if slices.Equal(slices.Compact(seen.Ports), d.Instance.Ports[:1]) != listens {
 			t.Errorf("at %s: %v", name, seen.Ports)
 		}
 	}
