@@ -234,7 +234,9 @@ func (v *Facts) ReadOnlyMount(dir string) string {
 // A line has the form "0100007F:1F90 18426": the address as 32-bit words in host byte order (little endian
 // on every platform that TiKV supports), the port, and the inode of the socket.
 func (v *Facts) readListeners(in *topology.Instance) bool {
-	for _, text := range v.Lines["listener"] {
+	lines := v.Lines["listener"]
+
+	for i, text := range lines {
 		var raw []byte
 		var port int
 
@@ -255,7 +257,10 @@ func (v *Facts) readListeners(in *topology.Instance) bool {
 			return err != nil || at.Unmap().IsUnspecified() || at.Unmap() == ip.Unmap()
 		}
 
-		if slices.Contains(in.Ports, port) && (here(in.Host) || here(in.ListenHost)) {
+		isOfStore := slices.Contains(in.Ports, port) && (here(in.Host) || here(in.ListenHost))
+
+		// /proc/net/tcp is read in parts, and can repeat a line if sockets are opened meanwhile.
+		if isOfStore && !slices.Contains(lines[:i], text) {
 			v.Ports, v.sockets = append(v.Ports, port), append(v.sockets, inode)
 		}
 	}

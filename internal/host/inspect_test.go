@@ -55,8 +55,7 @@ func TestInspectFindsProcesses(t *testing.T) {
 			t.Errorf("processes %q, want only %d", processes, pid)
 		}
 
-		// /proc/net/tcp is read in parts, and can list a socket twice while other tests open theirs.
-		if slices.Equal(slices.Compact(seen.Ports), d.Instance.Ports[:1]) != listens {
+		if slices.Equal(seen.Ports, d.Instance.Ports[:1]) != listens {
 			t.Errorf("at %s: %v", name, seen.Ports)
 		}
 	}
