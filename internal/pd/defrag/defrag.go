@@ -66,9 +66,8 @@ type SizeChange struct {
 
 // defragmenter is the state of one call of [Run].
 type defragmenter struct {
-	opts    Options
-	sess    *session.Session
-	reportf func(format string, args ...any)
+	opts Options
+	sess *session.Session
 
 	clients []*pdclient.EtcdMember
 	// quotas has the quota of each member by its ID, or 0.
@@ -88,7 +87,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		opts.PDTimeout = session.DefaultPDTimeout
 	}
 
-	d := &defragmenter{opts: opts, sess: r.Session(), reportf: r.Env().Resultf}
+	d := &defragmenter{opts: opts, sess: r.Session()}
 
 	if err := d.discover(ctx); err != nil {
 		return err
@@ -296,7 +295,7 @@ func (d *defragmenter) startProgress(action string) (stop func()) {
 			case <-stopping:
 				return
 			case <-time.After(delay):
-				d.reportf("running  %s (%s)", action, time.Since(started).Round(time.Second))
+				d.sess.Env.Progressf("still running: %s (%s)", action, time.Since(started).Round(time.Second))
 			}
 		}
 	}()
