@@ -118,6 +118,10 @@ func (c *command) showAlternatives(r *reconcile.Reconciler) {
 // repeatCommand returns the command that continues the removal, without the flags that only a rebuild has.
 func (c *command) repeatCommand(r *reconcile.Reconciler) advice.Command {
 	repeat := r.WithOwnFlags(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(c.request.Nodes)...))
+	if c.KeepMonitoring && !c.Rebuild {
+		repeat = repeat.With(advice.KeepMonitoring)
+	}
+
 	if c.Speed == job.DefaultSpeed {
 		return repeat
 	}
