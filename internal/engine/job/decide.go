@@ -8,7 +8,7 @@ import (
 )
 
 // This file decides what a command may do to each store. It does no I/O, and does not know whether a person or
-// --yes will approve the plan. docs/jobs.md has the rules.
+// --yes will approve the plan. docs/jobs.md describes the rules for users.
 
 // A Command is what a command line asks for.
 type Command struct {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// The limits of a request. docs/probes.md lists them.
+// The limits of a request.
 const (
 	// connectTimeout is short, because the kernel accepts a connection however busy the process is.
 	connectTimeout = 2 * time.Second
