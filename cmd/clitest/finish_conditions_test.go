@@ -11,7 +11,7 @@ import (
 
 // A hostCondition is something that has happened to the host of store 4.
 type hostCondition struct {
-	// name is the first cell of its row in docs/hosts.md.
+	// name is the first cell of its row in hostConditionsFile.
 	name string
 	when conditionTime
 	// prepare and then script create the condition. Both are optional. See shellPrelude.

@@ -56,6 +56,9 @@ tikv_servers:
 ` + finishNode
 )
 
+// hostConditionsFile has a table with the expected result for each host condition and route.
+const hostConditionsFile = "testdata/host_conditions.md"
+
 const (
 	maxCommands = 3
 	// maxCommandTime is in simulated time. It is far below the 30 minutes for which ebb retries a host.
@@ -70,7 +73,7 @@ type removalRoute struct {
 	isDead, isTombstone bool
 }
 
-// removalRoutes are in the order of the columns in docs/hosts.md.
+// removalRoutes are in the order of the columns in hostConditionsFile.
 var removalRoutes = []removalRoute{
 	{name: "live", command: "scale-in --prune", skipFlag: "--cleanup=later"},
 	{name: "dead", command: "scale-in --prune", skipFlag: "--cleanup=later", isDead: true},
@@ -79,18 +82,18 @@ var removalRoutes = []removalRoute{
 }
 
 // An operator who runs only the commands that ebb prints finishes the removal on every host. The expected number of
-// commands is in the table of docs/hosts.md.
+// commands is in hostConditionsFile.
 func TestAdviceFinishesRemoval(t *testing.T) {
 	t.Parallel()
 
-	table := readText(t, "../../docs/hosts.md")
+	table := readText(t, hostConditionsFile)
 
 	for i, condition := range hostConditions {
 		row := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(condition.name) + ` \| (.*) \| (.*) \| (.*) \| (.*) \|$`)
 		cells := row.FindStringSubmatch(table)
 
 		if cells == nil {
-			t.Fatalf("docs/hosts.md has no row %q", condition.name)
+			t.Fatalf("%s has no row %q", hostConditionsFile, condition.name)
 		}
 
 		// The sample has one route for each condition, but not a force-remove that the condition does not affect.
@@ -110,7 +113,7 @@ func TestAdviceFinishesRemoval(t *testing.T) {
 				t.Parallel()
 
 				if got := newRemoval(t, home).finish(condition, route); cells[1+j] != got {
-					t.Errorf("got %q, but docs/hosts.md has %q", got, cells[1+j])
+					t.Errorf("got %q, but %s has %q", got, hostConditionsFile, cells[1+j])
 				}
 			})
 		}
@@ -369,7 +372,7 @@ func (r *removal) follow(line string) {
 	}
 }
 
-// finish removes store 4, verifies the result, and returns it as a cell of the table in docs/hosts.md.
+// finish removes store 4, verifies the result, and returns it as a cell of the table in hostConditionsFile.
 func (r *removal) finish(c hostCondition, route removalRoute) string {
 	line := route.command + " -t " + r.topology + " -N 4"
 
