@@ -82,7 +82,7 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 	limited, done := sess.LimitProbes(ctx, snap)
 	defer done()
 
-	repaired := sess.findRepairedStores(snap)
+	targets := sess.findDeadTargets(snap)
 
 	var mu sync.Mutex
 	responds := map[cluster.StoreID]cluster.Ternary{}
@@ -90,19 +90,19 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 	parallel.ForEach(len(stores), stores, func(_ int, s *cluster.Store) {
 		// Fast responses of other stores do not show how long an overloaded store needs.
 		responding := brief
-		isRepaired := slices.Contains(repaired, s.ID)
+		isTarget := slices.Contains(targets, s.ID)
 
 		switch {
 		case isPreliminary, !snap.Has(s, cluster.Silent), !wasOverloaded(s):
-		case isRepaired && sess.budget.isUnresponsive(s.ID): // it has had its time
-		case isRepaired: // this probe decides whether the scale-in is a repair
+		case isTarget && sess.budget.isUnresponsive(s.ID): // it has had its time
+		case isTarget: // this probe decides whether the store is dead
 			responding = ctx
 		default:
 			responding = limited
 		}
 
 		answer := sess.probeStatusPort(brief, responding, s.StatusAddress)
-		if isRepaired {
+		if isTarget {
 			sess.budget.recordProbe(s.ID, answer)
 		}
 
@@ -111,7 +111,7 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 
 		responds[s.ID] = answer
 
-		if answer == cluster.Inconclusive && errors.Is(context.Cause(responding), errRepairProbeTime) {
+		if answer == cluster.Inconclusive && errors.Is(context.Cause(responding), errDeadStoreProbeTime) {
 			s.Doubt = cluster.DoubtUnverified
 		}
 	})

@@ -281,7 +281,7 @@ func TestSlowProbesAreExplainedOnce(t *testing.T) {
 }
 
 // Store 3 is dead. Store 2 is starved of CPU: it writes, but its status port needs 10 seconds.
-func TestOnlyRepairLimitsItsProbes(t *testing.T) {
+func TestOnlyRemovalOfDeadStoresLimitsItsProbes(t *testing.T) {
 	for name, tt := range map[string]struct {
 		names     []string
 		isLimited bool
@@ -328,7 +328,7 @@ func TestOnlyRepairLimitsItsProbes(t *testing.T) {
 }
 
 // Store 3 was busy before it froze, so only a long probe shows that it is dead.
-func TestRepairWaitsOnceForFrozenStore(t *testing.T) {
+func TestRemovalWaitsOnceForFrozenStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://a:2379"))
 		pd.AddStores(1, 2, 3)

@@ -132,7 +132,7 @@ func (sess *Session) readAndProbe(ctx context.Context) (*Session, error) {
 			sess.addHostAliases(snap)
 			sess.noteUntested(snap)
 
-			if sess.probeForRepair(ctx, snap) {
+			if sess.probeWithinBudget(ctx, snap) {
 				return sess, ctx.Err()
 			}
 

@@ -51,7 +51,8 @@ type CollectOptions struct {
 	// Preflight skips the data that is relevant only to a running scale-in.
 	Preflight bool
 
-	// IsRoutine is set for a scale-in that is no repair even if all of Stores are dead, as when it continues a queue.
+	// IsRoutine is set for a scale-in that is no removal of dead stores even if all of Stores are dead, as when it
+	// continues a queue.
 	IsRoutine bool
 
 	// Region restricts the diagnosis to one Region. If nil, all Regions of Stores are examined.

@@ -68,7 +68,7 @@ func (a *analyzer) markUnknownMajorities() {
 
 	slow := a.filterByCondition(cluster.MayHang, a.all)
 
-	if a.isRepair() && (slow != nil || a.With(cluster.Unconfirmed) != nil) {
+	if a.removesDeadStores() && (slow != nil || a.With(cluster.Unconfirmed) != nil) {
 		for i := earlier; i < len(a.inconclusive); i++ {
 			f := &a.inconclusive[i]
 			f.Result = warning
@@ -84,8 +84,8 @@ func (a *analyzer) markUnknownMajorities() {
 	}
 }
 
-// isRepair reports whether all the stores to be scaled in are dead.
-func (a *analyzer) isRepair() bool {
+// removesDeadStores reports whether all the stores to be scaled in are dead.
+func (a *analyzer) removesDeadStores() bool {
 	stores := a.planned
 	if stores == nil {
 		stores = a.subjects

@@ -12,9 +12,9 @@ import (
 // Survey aggregates the decisions for the Regions of leaving stores. Its memory grows with the number of
 // distinct peer layouts, not of Regions. It is not safe for concurrent use.
 type Survey struct {
-	// IsRepair is set if the subject stores have failed. Otherwise each of them counts as live before its own
+	// RemovesDeadStores is set if the subject stores have failed. Otherwise each of them counts as live before its own
 	// scale-in, because a silent store may only be restarting. Set it before the first Region is added.
-	IsRepair bool
+	RemovesDeadStores bool
 
 	// subjects are the stores that are passed to Add. regions counts their Regions, each once.
 	subjects []cluster.StoreID
@@ -87,7 +87,8 @@ type Forecast struct {
 	Weights []StoreWeights `json:"weights,omitempty"`
 	// Exposed counts the Regions that depend on one host or one zone.
 	Exposed []Exposure `json:"exposed"`
-	// ExposureUnknown counts the Regions that Exposed leaves out: in a repair, those with more voters than their rules want.
+	// ExposureUnknown counts the Regions that Exposed leaves out: in a removal of dead stores, those with more
+	// voters than their rules want.
 	ExposureUnknown int `json:"exposure_unknown,omitempty"`
 
 	// MinDuration is the minimum duration under the store limits. LimitBottleneck describes the limiting stores.
@@ -274,7 +275,7 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 	s.count(r, id, d, earlier, true)
 
 	// PD drops the surplus voters, which lowers the majority. Counting them would report an outage that cannot happen.
-	isUnpredictable := s.IsRepair && s.m.hasSurplusVoters(r)
+	isUnpredictable := s.RemovesDeadStores && s.m.hasSurplusVoters(r)
 
 	if earlier == nil {
 		s.regions++
@@ -336,7 +337,7 @@ func (s *Survey) evaluateExposure(r *cluster.Region, d peerDecision) (levelsNow,
 	after = slices.DeleteFunc(after, targets.contains)
 
 	deadBefore := s.m.dead
-	if source := s.m.store(d.store); !s.IsRepair && source != unknownStore {
+	if source := s.m.store(d.store); !s.RemovesDeadStores && source != unknownStore {
 		deadBefore = deadBefore.without(setOf(source))
 	}
 

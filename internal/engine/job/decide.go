@@ -19,8 +19,8 @@ type Command struct {
 	// Overrides are the values of --override.
 	Overrides []string
 	OneByOne  bool
-	// IsRepair is set for a scale-in that names only dead stores.
-	IsRepair bool
+	// RemovesDeadStores is set for a scale-in that names only dead stores.
+	RemovesDeadStores bool
 }
 
 // Traits returns those of the operation.
@@ -71,7 +71,7 @@ func Decide(c Command, records Records, observed Observation) Decision {
 
 	oneByOne := c.OneByOne
 
-	if !c.IsRepair {
+	if !c.RemovesDeadStores {
 		d.applyStop()
 
 		for _, queue := range lists.Where(d.jobs, d.isQueuedIn) {
@@ -93,13 +93,13 @@ func Decide(c Command, records Records, observed Observation) Decision {
 // each pass, because protections can be added at any time.
 func (c *Command) Blockers(s *StoreSpec, phase Phase) Protections {
 	isForced := c.Traits().Destroys
-	startsLiveStore := phase == Pending && !c.IsRepair
-	startsRepair := phase == Pending && c.IsRepair
+	startsLiveStore := phase == Pending && !c.RemovesDeadStores
+	startsDeadStore := phase == Pending && c.RemovesDeadStores
 	tearsDown := phase == Tombstone && s.Target == Removed && !isForced
 
 	return lists.Where(s.Protections, func(p Protection) bool {
 		if p.IsRebuild() {
-			return !s.Rebuild && !startsRepair
+			return !s.Rebuild && !startsDeadStore
 		}
 
 		if s.Rebuild && p.Kind == KindLeaveFiles { // a rebuild has to move the files
@@ -111,7 +111,8 @@ func (c *Command) Blockers(s *StoreSpec, phase Phase) Protections {
 			return p.IsCancellation() || p.Kind == KindReusedAddress
 		}
 
-		// An unreadable record blocks every step that a record of its kind could forbid, but never delays a repair.
+		// An unreadable record blocks every step that a record of its kind could forbid, but never delays the removal
+		// of dead stores.
 		if p.IsCancellation() {
 			return isForced || startsLiveStore || tearsDown
 		}

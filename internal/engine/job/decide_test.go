@@ -20,13 +20,13 @@ var observed = job.Observation{Stores: cluster.IndexStores([]cluster.Store{
 	{ID: 6, State: cluster.Up},
 })}
 
-// parseCommand parses "OPERATION STORE,... FLAG...". The operation "repair" is a scale-in of dead stores.
+// parseCommand parses "OPERATION STORE,... FLAG...". The operation "dead" is a scale-in of dead stores.
 func parseCommand(line string) job.Command {
 	words := strings.Fields(line)
 	has := func(word string) bool { return slices.Contains(words, word) }
 
-	c := job.Command{Operation: words[0], OneByOne: has("--one-by-one"), IsRepair: has("repair")}
-	if c.IsRepair {
+	c := job.Command{Operation: words[0], OneByOne: has("--one-by-one"), RemovesDeadStores: has("dead")}
+	if c.RemovesDeadStores {
 		c.Operation = "scale-in"
 	}
 
@@ -113,7 +113,7 @@ func TestDecideObeysProtections(t *testing.T) {
 		{cancelled, "scale-in 3,5 --prune", "3 deleted, 5 deleted"},
 		{cancelled, "scale-in 4,5 --override=cancelled", "4 leaves, 5 leaves"},
 		{cancelled, "scale-in 4 --override=other", "4 refused"},
-		{cancelled, "repair 4,5", "4 refused, 5 leaves"},
+		{cancelled, "dead 4,5", "4 refused, 5 leaves"},
 		{cancelled, "force-remove 4", "4 refused"},
 		{cancelledTombstone, "prune 2", "2 refused"},
 
@@ -125,11 +125,11 @@ func TestDecideObeysProtections(t *testing.T) {
 		{keepData, "scale-in 4 --prune --override=keep-data", "4 deleted"},
 
 		{reusedAddress, "scale-in 4,5 --prune", "4 refused, 5 deleted"},
-		{reusedAddress, "repair 4", "4 refused"},
+		{reusedAddress, "dead 4", "4 refused"},
 		{reusedAddress, "scale-in 4 --override=reused-address", "4 leaves"},
 
 		{unreadableJob, "scale-in 4,5 --prune", "4 stays Tombstone, 5 stays Tombstone"},
-		{unreadableJob, "repair 4 --prune", "4 stays Tombstone"},
+		{unreadableJob, "dead 4 --prune", "4 stays Tombstone"},
 		{unreadableJob, "prune 2", "2 refused"},
 		{unreadableJob, "prune 2 --cleanup=never", "2 files left"},
 		{unreadableJob, "prune 2 --override=a", "2 deleted"},
@@ -137,7 +137,7 @@ func TestDecideObeysProtections(t *testing.T) {
 		{unreadableKeepData, "scale-in 4,5 --prune", "4 stays Tombstone, 5 deleted"},
 
 		{unreadableCancellation, "scale-in 4,5 --prune", "4 refused, 5 stopped by 4"},
-		{unreadableCancellation, "repair 4 --prune", "4 stays Tombstone"},
+		{unreadableCancellation, "dead 4 --prune", "4 stays Tombstone"},
 		{unreadableCancellation, "force-remove 4", "4 refused"},
 		{unreadableCancellation, "scale-in 4 --prune --override=a", "4 deleted"},
 	} {
@@ -172,7 +172,7 @@ func TestDecideWithUnfinishedJob(t *testing.T) {
 		{queue, "scale-in 4,5", "4 leaves, 5 behind 4; one by one"},
 		{queue, "scale-in 5 --wait", "5 behind 4; one by one"},
 		{queue, "scale-in 6", "6 leaves"},
-		{queue, "repair 5", "5 leaves"},
+		{queue, "dead 5", "5 leaves"},
 		{startedQueue, "scale-in 4 --wait", "4 behind 3; one by one"},
 		{stoppedQueue, "scale-in 5,6 --wait", "5 leaves, 6 leaves; one by one"},
 		{stoppedQueue, "scale-in 6 --wait", "6 leaves; one by one"},

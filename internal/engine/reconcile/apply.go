@@ -259,7 +259,7 @@ func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Pl
 		}
 	}
 
-	// A repair must not wait for tiup, so the edit of the topology is skipped. The scale-in repeats it later.
+	// A removal of dead stores must not wait for tiup, so the edit of the topology is skipped, and repeated later.
 	if step.Kind == change.StepMarkOffline {
 		if err := p.Session.CheckTiupIdle(ctx); err != nil {
 			return &change.SkipError{Reason: advice.Text(err.Error())}

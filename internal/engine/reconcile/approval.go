@@ -357,7 +357,7 @@ func (l *ledger) narrow(stored *job.Job, protections job.Protections) (narrowed 
 	}
 
 	// The loop misses a store of the job that was cancelled before this process started.
-	if stopper := stored.Spec.QueueStopper(); stopper != nil && !l.op.Job.Command.IsRepair {
+	if stopper := stored.Spec.QueueStopper(); stopper != nil && !l.op.Job.Command.RemovesDeadStores {
 		l.cancelQueueLocked(stopper)
 	}
 

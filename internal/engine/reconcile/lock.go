@@ -60,7 +60,8 @@ func (p *Pass) newLock(operation, key string) *clusterLock {
 	return &clusterLock{mu: semaphore.NewWeighted(1), pass: p, operation: operation, key: key}
 }
 
-// isUrgent reports whether the change continues if the key of the lock cannot be read: it is an undo or a repair.
+// isUrgent reports whether the change continues if the key of the lock cannot be read: it undoes a scale-in, or
+// removes dead stores.
 func (l *clusterLock) isUrgent() bool {
 	if l.isUndo {
 		return true
@@ -74,7 +75,7 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	_ = l.mu.Acquire(context.WithoutCancel(ctx), 1) // it fails only if the context ends
 	defer l.mu.Release(1)
 
-	if l.isSkipped && !l.isUrgent() { // a dead store has recovered, so the change is no longer a repair
+	if l.isSkipped && !l.isUrgent() { // a dead store has recovered
 		return &state.LockedError{Key: l.key}
 	}
 

@@ -56,10 +56,10 @@ func (r *Reconciler) NewJobRequest(ctx context.Context, jobs *Jobs, selected Sel
 
 	names := lists.Map(selected.Names, strings.TrimSpace)
 	q := &JobRequest{Jobs: jobs, Command: job.Command{
-		Operation: selected.Operation,
-		Overrides: r.shared.config.Overrides,
-		OneByOne:  selected.OneByOne,
-		IsRepair:  change.TraitsOf(selected.Operation).Drains && r.namesOnlyDeadStores(names, selected.Nodes),
+		Operation:         selected.Operation,
+		Overrides:         r.shared.config.Overrides,
+		OneByOne:          selected.OneByOne,
+		RemovesDeadStores: change.TraitsOf(selected.Operation).Drains && r.namesOnlyDeadStores(names, selected.Nodes),
 	}}
 	records := jobs.Records
 
@@ -126,9 +126,9 @@ func (q *JobRequest) Entries(stores Stores) []job.StoreSpec {
 	return lists.Map(stores, func(s Store) job.StoreSpec { return q.DecisionFor(s).Entry })
 }
 
-// namesOnlyDeadStores reports whether a scale-in is a repair.
+// namesOnlyDeadStores reports whether a scale-in is a removal of dead stores.
 //
-// A command that also names a store that has already left is no repair. It continues a queue, and must not skip the
+// A command that also names a store that has already left is not. It continues a queue, and must not skip the
 // checks just because its last store briefly sends no heartbeats. Tombstone stores that are selected only by the name
 // of their host do not count.
 func (r *Reconciler) namesOnlyDeadStores(names []string, nodes []topology.Node) bool {

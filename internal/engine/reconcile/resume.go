@@ -41,7 +41,7 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 	q.Command = job.Command{Operation: j.Command, OneByOne: j.Spec.OneByOne}
 
 	hasOnlyDeadStores := len(nodes) == len(j.Spec.Stores) && newStores(nodes).AreDead(r.session.Snap)
-	q.Command.IsRepair = j.Traits().Drains && hasOnlyDeadStores
+	q.Command.RemovesDeadStores = j.Traits().Drains && hasOnlyDeadStores
 
 	for _, s := range lists.Without(j.Spec.Stores, func(s job.StoreSpec) bool { return jobs.isFinished(j, &s) }) {
 		entry := s.Ref().Spec()

@@ -23,7 +23,7 @@ type rule struct {
 	// so it also runs if etcd stores neither the audit entry nor the lock, or another tool has PD's maintenance lock.
 	isUndo bool
 	// awaitsTiup is set for a step that would make a running tiup command fail, or that tiup would overwrite.
-	// No step of a repair or a cancellation has it.
+	// No step that takes a dead store offline or cancels a scale-in has it.
 	awaitsTiup bool
 }
 

@@ -26,7 +26,7 @@ type planner struct{ *preflight.Builder }
 // newPlanner returns the planner for a scale-in that names exactly the targets of req.
 func newPlanner(snap *cluster.Snapshot, req *preflight.Request) *planner {
 	p := &planner{preflight.NewBuilder(change.OpCheck, snap, req)}
-	p.Request.IsRepair = !slices.ContainsFunc(p.Targets, func(s *cluster.Store) bool { return !snap.Has(s, cluster.Dead) })
+	p.Request.RemovesDeadStores = !slices.ContainsFunc(p.Targets, func(s *cluster.Store) bool { return !snap.Has(s, cluster.Dead) })
 
 	return p
 }
@@ -104,7 +104,7 @@ func newReport(
 		Stores:      p.Plan.Stores,
 		ScaleIn:     leave,
 		TopologyErr: req.TopologyErr,
-		Loss:        LossAssessment{Safe: answerOf(lossFindings), Findings: lossFindings, Losses: losses, HasFailed: p.Request.IsRepair},
+		Loss:        LossAssessment{Safe: answerOf(lossFindings), Findings: lossFindings, Losses: losses, HasFailed: p.Request.RemovesDeadStores},
 		Replicas:    report.Replicas,
 	}
 }
@@ -160,7 +160,7 @@ func ScaleIn(b *preflight.Builder, report *diagnose.Report, extra ...finding.Fin
 	p.enforceTolerance(r.Findings)
 
 	r.Findings = append(r.Findings, p.checkDegraded(report.FailedStores)...)
-	p.offerRepair(r.Findings)
+	p.offerDeadStoresAlone(r.Findings)
 	r.Findings = append(r.Findings, extra...)
 
 	// No flag lets the scale-in continue if PD will reject it.
@@ -175,8 +175,8 @@ func ScaleIn(b *preflight.Builder, report *diagnose.Report, extra ...finding.Fin
 	return r
 }
 
-// offerRepair adds the scale-in of only the dead targets to the advice for the risks from which a repair is exempt.
-func (p *planner) offerRepair(findings []finding.Finding) {
+// offerDeadStoresAlone adds the scale-in of only the dead targets to the advice for the risks from which it is exempt.
+func (p *planner) offerDeadStoresAlone(findings []finding.Finding) {
 	dead := cluster.StoreIDs(lists.Where(p.Targets, func(s *cluster.Store) bool {
 		return s.State == cluster.Up && p.Snap.Has(s, cluster.Dead)
 	}))
@@ -184,12 +184,12 @@ func (p *planner) offerRepair(findings []finding.Finding) {
 		return
 	}
 
-	repair := advice.New(humanize.Inflect(len(dead), "if %s {is|are} really dead, then scale {it|them} in alone: %v"),
+	alone := advice.New(humanize.Inflect(len(dead), "if %s {is|are} really dead, then scale {it|them} in alone: %v"),
 		cluster.StoresText(dead), advice.ScaleIn.On(p.Request.ClusterArgs, dead...))
 
 	for i, f := range findings {
 		if f.Risk == diagnose.RiskFaultTolerance || f.Risk == RiskDegraded {
-			findings[i].Remediation = advice.OneOf(f.Remediation, repair)
+			findings[i].Remediation = advice.OneOf(f.Remediation, alone)
 		}
 	}
 }

@@ -18,7 +18,7 @@ const RiskDegraded = "degraded"
 // checkDegraded returns a refusal if a healthy target would start to leave while a failed store of its engine still
 // has peers. That store can be another target. A silent target counts as healthy, because it may only be restarting.
 func (p *planner) checkDegraded(failed []*cluster.Store) []finding.Finding {
-	if p.Request.IsRepair {
+	if p.Request.RemovesDeadStores {
 		return nil
 	}
 

@@ -14,7 +14,7 @@ import (
 )
 
 // enforceTolerance turns the findings with [diagnose.RiskFaultTolerance] into refusals. They are only warnings for
-// a repair, and if no store starts to leave.
+// a removal of dead stores, and if no store starts to leave.
 func (p *planner) enforceTolerance(findings []finding.Finding) {
 	startsStore := slices.ContainsFunc(p.Targets, func(s *cluster.Store) bool { return s.State == cluster.Up })
 
@@ -24,7 +24,7 @@ func (p *planner) enforceTolerance(findings []finding.Finding) {
 			continue
 		}
 
-		if startsStore && !p.Request.IsRepair {
+		if startsStore && !p.Request.RemovesDeadStores {
 			f.Result = finding.Problem
 		} else {
 			f.Risk = ""

@@ -46,8 +46,8 @@ func TestMayStart(t *testing.T) {
 		{"before the window", Throttler{record: atNight, readAt: opens.Add(-time.Second)}, false},
 		{"the window opens", Throttler{record: atNight, readAt: opens}, true},
 		{"the window closes", Throttler{record: atNight, readAt: opens.Add(4 * time.Hour)}, false},
-		{"a repair needs no settings", Throttler{isRepair: true}, true},
-		{"a repair ignores a pause", Throttler{isRepair: true, record: record(5, paused)}, true},
+		{"a removal of dead stores needs no settings", Throttler{removesDeadStores: true}, true},
+		{"a removal of dead stores ignores a pause", Throttler{removesDeadStores: true, record: record(5, paused)}, true},
 	} {
 		if got := test.throttler.MayStart(reconcile.Store{ID: 5}); got != test.want {
 			t.Errorf("%s: got %v, want %v", test.name, got, test.want)

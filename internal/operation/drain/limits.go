@@ -19,8 +19,8 @@ const idleRefreshDelay = 15 * time.Second
 
 // Throttler decides when the queued stores of a scale-in may start, and which stores it wants cordoned.
 type Throttler struct {
-	monitor  *Monitor
-	isRepair bool
+	monitor           *Monitor
+	removesDeadStores bool
 
 	// record is nil until it has been read. readAt is the time of the last read, on PD's clock.
 	record *limits.Record
@@ -34,14 +34,16 @@ type Throttler struct {
 	live []cluster.StoreID
 }
 
-// NewThrottler returns a throttler for the stores that a monitor follows. A repair waits for no window and no pause.
-func NewThrottler(monitor *Monitor, isRepair bool) *Throttler {
-	return &Throttler{monitor: monitor, isRepair: isRepair}
+// NewThrottler returns a throttler for the stores that a monitor follows.
+// A removal of dead stores waits for no window and no pause.
+func NewThrottler(monitor *Monitor, removesDeadStores bool) *Throttler {
+	return &Throttler{monitor: monitor, removesDeadStores: removesDeadStores}
 }
 
-// MayStart reports whether a queued store may be set Offline. Only a repair may start before the settings have been read.
+// MayStart reports whether a queued store may be set Offline.
+// Only a removal of dead stores may start before the settings have been read.
 func (t *Throttler) MayStart(store reconcile.Store) bool {
-	if t.isRepair {
+	if t.removesDeadStores {
 		return true
 	}
 

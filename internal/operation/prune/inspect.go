@@ -62,7 +62,7 @@ func (td *teardown) inspect(ctx context.Context) (host.Runner, error) {
 		}
 	}
 
-	// A hung disk would delay the next steps by minutes. Neither a repair nor a removal without deletions waits for it.
+	// A hung disk would delay the next steps by minutes. Neither a dead store nor a removal without deletions waits for it.
 	if td.cleanup() == job.CleanupNever || td.isDead() {
 		facts, err := td.Inspect(ctx, h, host.InspectProcesses)
 		if err != nil {

@@ -44,8 +44,8 @@ func (pr *Pruner) Preview(
 	}
 
 	if err := p.Session.CheckEditable(p.Stores.Nodes(), true); err != nil {
-		needsRepair := func(s reconcile.Store) bool { return s.IsUp() && !p.Session.Snap.Can(s.Node.Store, cluster.Vote) }
-		if !pr.Request.Command.IsRepair && !slices.ContainsFunc(p.Stores, needsRepair) {
+		hasFailed := func(s reconcile.Store) bool { return s.IsUp() && !p.Session.Snap.Can(s.Node.Store, cluster.Vote) }
+		if !pr.Request.Command.RemovesDeadStores && !slices.ContainsFunc(p.Stores, hasFailed) {
 			return nil, nil, p.CheckEditable(p.Stores, true)
 		}
 

@@ -298,16 +298,16 @@ func (o *operation) planOffline(
 
 	req := evidence.NewRequest(ctx, sess, stores.Nodes())
 	req.EvictLeader, req.Risks = spec.EvictLeader, spec.AcceptedRisks
-	req.Watched, req.IsRepair = o.Target.HasReached(job.Tombstone), o.isRepair()
+	req.Watched, req.RemovesDeadStores = o.Target.HasReached(job.Tombstone), o.removesDeadStores()
 
 	if o.request == nil {
 		req.Topology = ""
 	} else if err := checkMarkable(p, stores); err != nil {
-		if !o.isRepair() {
+		if !o.removesDeadStores() {
 			return nil, err
 		}
 
-		p.WarnOnce("%v; the repair continues without the offline mark in the topology", err)
+		p.WarnOnce("%v; the scale-in continues without the offline mark in the topology", err)
 
 		req.Topology = ""
 	}
@@ -347,7 +347,7 @@ func checkMarkable(p *reconcile.Pass, stores reconcile.Stores) error {
 
 // plan runs the preflight checks on the snapshot of the session, and returns the builder of the finished plan.
 func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.Request) (*preflight.Builder, error) {
-	sess, opts := p.Session, diagnose.CollectOptions{Preflight: true, IsRoutine: !req.IsRepair}
+	sess, opts := p.Session, diagnose.CollectOptions{Preflight: true, IsRoutine: !req.RemovesDeadStores}
 	for _, target := range req.Targets {
 		opts.Stores = append(opts.Stores, target.StoreID)
 	}
@@ -380,7 +380,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	})
 
 	directToTargets(plan, o.To)
-	drain.PlanSpeed(sess, plan, plan.Forecast, o.Speed, o.isRepair())
+	drain.PlanSpeed(sess, plan, plan.Forecast, o.Speed, o.removesDeadStores())
 
 	if o.Speed != job.DefaultSpeed {
 		// A note is not needed if this command remedies it.

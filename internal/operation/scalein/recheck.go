@@ -14,7 +14,7 @@ import (
 // recheck is the [change.Plan.Recheck] of a scale-in. It verifies, in this order:
 //
 //  1. The plan is not stale: the cluster and the stores are the same, and the remaining stores are still Up.
-//  2. No pause or window delays the stores, unless they are dead and the scale-in is a repair.
+//  2. No pause or window delays the stores, unless the scale-in is a removal of dead stores.
 //  3. The preflight checks, on a new snapshot. The returned plan has their findings.
 //
 // If the plan starts no store, only the first check applies, and the returned plan is nil.
@@ -44,8 +44,8 @@ func (o *operation) recheck(
 	return planned.Plan.WithFindings(fresh.Plan.Findings), nil
 }
 
-// checkMayStart returns [reconcile.ErrPaused] if a pause or a window delays a store of the pass. A repair is exempt
-// while its stores are dead.
+// checkMayStart returns [reconcile.ErrPaused] if a pause or a window delays a store of the pass. A removal of dead
+// stores is exempt while its stores are dead.
 func (o *operation) checkMayStart(ctx context.Context, p *reconcile.Pass) error {
 	now := p.Session.Now()
 
@@ -58,8 +58,8 @@ func (o *operation) checkMayStart(ctx context.Context, p *reconcile.Pass) error 
 	isPaused := slices.ContainsFunc(starting, func(s reconcile.Store) bool { return record.Settings[s.ID].IsPaused(now) })
 
 	switch {
-	case o.isRepair() && starting.AreDead(p.Session.Snap):
-	case o.isRepair(): // the store has lost its exemption
+	case o.removesDeadStores() && starting.AreDead(p.Session.Snap):
+	case o.removesDeadStores(): // the store has lost its exemption
 		revived := cluster.StoresText(starting.IDs()) + " can no longer be treated as dead"
 		return &change.ClusterChangedError{Command: change.OpScaleIn, Changes: []string{revived}}
 	case isPaused:

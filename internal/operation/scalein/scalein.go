@@ -239,8 +239,10 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, request.Nodes)
 }
 
-// isRepair reports whether the command names only dead stores.
-func (o *operation) isRepair() bool { return o.request != nil && o.request.Command.IsRepair }
+// removesDeadStores reports whether the command names only dead stores.
+func (o *operation) removesDeadStores() bool {
+	return o.request != nil && o.request.Command.RemovesDeadStores
+}
 
 // continuesJob reports whether an earlier run has stored the job.
 func (o *operation) continuesJob() bool { return o.request != nil && o.request.Decision.IsRepeated }
@@ -265,7 +267,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		o.monitor.WithoutEbb = append(o.monitor.WithoutEbb, "no window or rate limit applies")
 	}
 
-	o.throttler = drain.NewThrottler(o.monitor, o.isRepair())
+	o.throttler = drain.NewThrottler(o.monitor, o.removesDeadStores())
 	o.edits = &editRepeater{target: o.Target, isSettled: make(map[edit]bool)}
 	o.tuner = drain.NewTuner(&r.Session().Env, o.monitor, o.Speed)
 	o.pruner = &prune.Pruner{Options: o.Prune, Request: o.request, Unattended: true}

@@ -181,7 +181,7 @@ func (o *operation) showSchedule(
 		plan.Findings = append(plan.Findings, warnOfPause(ctx, sess, leaving)...)
 	}
 
-	if (isScheduled || settings.Rate > 0) && !o.isRepair() {
+	if (isScheduled || settings.Rate > 0) && !o.removesDeadStores() {
 		plan.Findings = append(plan.Findings, throttle.NoteSmallRegions(ctx, sess, leaving.IDs(), settings.Rate > 0)...)
 	}
 
@@ -262,7 +262,7 @@ func requireCanLower(plan *change.Plan, snap *cluster.Snapshot) {
 // checkScheduleApplies refuses to start a store that has a window or a cap from another job, if this command ends
 // once the store is Offline. No process would apply them afterwards.
 func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.Record, leaving reconcile.Stores) (findings []finding.Finding) {
-	if o.Target.HasReached(job.Tombstone) || o.request == nil || o.isRepair() {
+	if o.Target.HasReached(job.Tombstone) || o.request == nil || o.removesDeadStores() {
 		return nil
 	}
 
@@ -290,7 +290,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 	now := sess.Now()
 	add := func(label, text string) { facts = append(facts, change.Fact{Label: label, Text: text}) }
 
-	if settings.IsPaused(now) && o.isRepair() {
+	if settings.IsPaused(now) && o.removesDeadStores() {
 		add("Repair", "the repair of a dead store will wait for no window and no pause")
 		return facts
 	}

@@ -18,8 +18,8 @@ const (
 // Traits are the properties in which the engine treats operations differently. A job and a plan store only the name of
 // their operation, and [TraitsOf] translates it.
 type Traits struct {
-	// Drains is set if the operation sets stores Offline, so that PD migrates their Regions. With only dead stores, that is
-	// a repair. A risk can arise after its plan, because a queued store is checked again when it starts.
+	// Drains is set if the operation sets stores Offline, so that PD migrates their Regions.
+	// A risk can arise after its plan, because a queued store is checked again when it starts.
 	Drains bool
 	// TearsDown is set if the operation stops Tombstone stores, and deletes their files.
 	TearsDown bool

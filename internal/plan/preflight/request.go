@@ -25,8 +25,8 @@ type Request struct {
 	EvictLeader bool
 	// Risks are the values of --accept-risk.
 	Risks []string
-	// IsRepair is set if the command names only dead stores. Targets can be a subset of the named stores.
-	IsRepair bool
+	// RemovesDeadStores is set if the command names only dead stores. Targets can be a subset of the named stores.
+	RemovesDeadStores bool
 	// Watched is set if the caller waits for the scale-in and unblocks PD while it waits. The plan then
 	// has no remediation steps.
 	Watched bool

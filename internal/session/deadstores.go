@@ -13,13 +13,13 @@ import (
 	"ebb/topology"
 )
 
-// repairProbeTime is the total time for which probes may delay a scale-in of dead stores.
-const repairProbeTime = 5 * time.Second
+// deadStoreProbeTime is the total time for which probes may delay a scale-in of dead stores.
+const deadStoreProbeTime = 5 * time.Second
 
-var errRepairProbeTime = errors.New("a scale-in of dead stores does not wait for this probe")
+var errDeadStoreProbeTime = errors.New("a scale-in of dead stores does not wait for this probe")
 
 // A probeBudget limits the probes of a scale-in of dead stores until they are Offline. An inconclusive probe does not
-// refuse such a scale-in, so a longer wait would only delay the repair.
+// refuse such a scale-in, so a longer wait would only delay it.
 type probeBudget struct {
 	// spent is in nanoseconds.
 	spent atomic.Int64
@@ -44,12 +44,12 @@ func (b *probeBudget) isUnresponsive(id cluster.StoreID) bool {
 // LimitProbes returns the context for probes of the stores in snap. It has a deadline only while all of
 // [Usage.ScaleInNames] are dead. The caller must call done when the probes have ended.
 func (sess *Session) LimitProbes(ctx context.Context, snap *cluster.Snapshot) (_ context.Context, done func()) {
-	if sess.findRepairedStores(snap) == nil {
+	if sess.findDeadTargets(snap) == nil {
 		return ctx, func() {}
 	}
 
 	spent, began := &sess.budget.spent, sess.Env.Now()
-	ctx, cancel := context.WithTimeoutCause(ctx, repairProbeTime-time.Duration(spent.Load()), errRepairProbeTime)
+	ctx, cancel := context.WithTimeoutCause(ctx, deadStoreProbeTime-time.Duration(spent.Load()), errDeadStoreProbeTime)
 
 	return ctx, func() {
 		cancel()
@@ -57,8 +57,8 @@ func (sess *Session) LimitProbes(ctx context.Context, snap *cluster.Snapshot) (_
 	}
 }
 
-// findRepairedStores returns the stores of the session's scale-in if all are dead and one is still Up, or else nil.
-func (sess *Session) findRepairedStores(snap *cluster.Snapshot) []cluster.StoreID {
+// findDeadTargets returns the stores of the session's scale-in if all are dead and one is still Up, or else nil.
+func (sess *Session) findDeadTargets(snap *cluster.Snapshot) []cluster.StoreID {
 	if len(sess.Options.ScaleInNames) == 0 {
 		return nil
 	}
@@ -79,16 +79,16 @@ func (sess *Session) findRepairedStores(snap *cluster.Snapshot) []cluster.StoreI
 	return StoreIDs(nodes)
 }
 
-// probeForRepair probes the stores of snap within the budget, and reports whether that applies. It
+// probeWithinBudget probes the stores of snap within the budget, and reports whether that applies. It
 // probes the silent stores first, because a store that responds is not dead.
-func (sess *Session) probeForRepair(ctx context.Context, snap *cluster.Snapshot) (isRepair bool) {
-	if sess.findRepairedStores(snap) == nil {
+func (sess *Session) probeWithinBudget(ctx context.Context, snap *cluster.Snapshot) (hasProbed bool) {
+	if sess.findDeadTargets(snap) == nil {
 		return false
 	}
 
 	sess.probeSilentStores(ctx, snap, false)
 
-	if sess.findRepairedStores(snap) == nil {
+	if sess.findDeadTargets(snap) == nil {
 		return false
 	}
 
