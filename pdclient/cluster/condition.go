@@ -27,25 +27,16 @@ type Condition struct {
 // The conditions.
 var (
 	// Unheard stores have sent no heartbeat to this PD leader yet.
-	Unheard = Condition{Vote | Receive | Lead, func(s *Store, _ time.Time, _ *Snapshot) bool {
-		return s.Unheard()
-	}}
-	// Silent stores have stopped sending heartbeats. Each is either Dead or Unconfirmed.
-	Silent = Condition{Vote | Receive | Lead, func(s *Store, now time.Time, _ *Snapshot) bool {
-		return !s.Unheard() && !s.hasRecentHeartbeat(now)
-	}}
-	// Dead stores are Silent, and no other evidence contradicts PD.
-	Dead = Condition{Silent.Bars, func(s *Store, now time.Time, snap *Snapshot) bool {
-		return s.Doubt == "" && Silent.has(s, now, snap)
-	}}
-	// Unconfirmed stores are Silent, but may be serving; see Store.Doubt. Their votes count neither as live
-	// nor as lost.
-	Unconfirmed = Condition{Silent.Bars, func(s *Store, now time.Time, _ *Snapshot) bool {
-		return s.isUnconfirmed(now)
-	}}
+	Unheard = Condition{Vote | Receive | Lead, func(s *Store, _ time.Time, _ *Snapshot) bool { return s.Unheard() }}
+	// Silent is the condition of [Store.Silent]. Each such store is either Dead or Unconfirmed.
+	Silent = Condition{Vote | Receive | Lead, func(s *Store, now time.Time, _ *Snapshot) bool { return s.Silent(now) }}
+	// Dead is the condition of [Store.Dead].
+	Dead = Condition{Silent.Bars, func(s *Store, now time.Time, _ *Snapshot) bool { return s.Dead(now) }}
+	// Unconfirmed stores are Silent, but may be serving. Their votes count neither as live nor as lost.
+	Unconfirmed = Condition{Silent.Bars, func(s *Store, now time.Time, _ *Snapshot) bool { return s.isUnconfirmed(now) }}
 	// Hanging stores send heartbeats, but their disk does not write.
 	Hanging = Condition{Vote | Receive | Lead, func(s *Store, now time.Time, _ *Snapshot) bool {
-		return s.Hangs && s.hasRecentHeartbeat(now)
+		return s.Hangs && s.HasRecentHeartbeat(now)
 	}}
 	// MayHang stores are either overloaded or Hanging. They are not known to lack an ability, but their votes
 	// count neither as live nor as lost.
@@ -56,11 +47,11 @@ var (
 	CutOff = Condition{Vote | Receive | Lead, (*Store).isCutOff}
 	// Full stores are low on space, by PD's low-space-ratio.
 	Full = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
-		return s.hasRecentHeartbeat(now) && s.LowSpace(snap.Schedule) == Yes
+		return s.HasRecentHeartbeat(now) && s.LowSpace(snap.Schedule) == Yes
 	}}
 	// Busy stores are overloaded, or are catching up after a restart; see Snapshot.OverloadIndicators.
 	Busy = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
-		return s.hasRecentHeartbeat(now) && len(snap.OverloadIndicators(s)) > 0
+		return s.HasRecentHeartbeat(now) && len(snap.OverloadIndicators(s)) > 0
 	}}
 	// Evicted stores are in PD's evict-leader scheduler.
 	Evicted = Condition{Lead, func(s *Store, _ time.Time, snap *Snapshot) bool {
@@ -99,9 +90,7 @@ var emptySnapshot Snapshot
 func (s *Store) canVote(now time.Time) bool { return s.can(Vote, now, &emptySnapshot) }
 
 // isUnconfirmed reports whether s has the condition Unconfirmed. s can be nil.
-func (s *Store) isUnconfirmed(now time.Time) bool {
-	return !s.Gone() && s.Doubt != "" && Silent.has(s, now, nil)
-}
+func (s *Store) isUnconfirmed(now time.Time) bool { return s.Silent(now) && !s.Dead(now) }
 
 // mayHang reports whether s has the condition MayHang. s can be nil.
 func (s *Store) mayHang(now time.Time) bool { return s != nil && s.MayHang && s.Live(now) }

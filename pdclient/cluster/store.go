@@ -242,12 +242,22 @@ func (s *Store) Unheard() bool { return s.State != Tombstone && s.LastHeartbeat.
 // the clock of PD.
 const clockResolution = time.Second
 
-// Silent reports whether the last heartbeat of the store is older than DisconnectedAfter.
-// It is false if the age is unknown, and for a Tombstone store, whose heartbeats PD
-// rejects.
+// Silent reports whether the store has sent heartbeats, but has no recent one. Silence costs the store its vote, and
+// lifts ebb's limits. It is false for a store that is gone, whose heartbeats PD rejects.
 func (s *Store) Silent(now time.Time) bool {
-	age, heard := s.HeartbeatAge(now)
-	return s.State != Tombstone && heard && (age > DisconnectedAfter || s.Disconnected())
+	return !s.Gone() && !s.Unheard() && !s.HasRecentHeartbeat(now)
+}
+
+// Dead reports whether the store is silent, and no other evidence contradicts PD; see Doubt. The removal of a dead
+// store is exempt from some checks, so a heartbeat in the future, whose age is unknown, is not enough.
+func (s *Store) Dead(now time.Time) bool {
+	if !s.Silent(now) {
+		return false
+	}
+
+	_, isAgeKnown := s.HeartbeatAge(now)
+
+	return isAgeKnown && s.Doubt == ""
 }
 
 // Disconnected reports whether PD calls the store Disconnected or Down. PD's clock is more precise than
@@ -260,8 +270,8 @@ func (s *Store) Disconnected() bool {
 // HasJustFailed reports whether the store has been silent for less than a minute. It may only be restarting, and PD
 // can call it Disconnected before the election timeout of its Regions has passed, which is 10 to 20 seconds.
 func (s *Store) HasJustFailed(now time.Time) bool {
-	age, _ := s.HeartbeatAge(now)
-	return s.Silent(now) && age < time.Minute
+	age, heard := s.HeartbeatAge(now)
+	return heard && s.Silent(now) && age < time.Minute
 }
 
 // RestartTime is how long a TiKV with much data can take to start again.
@@ -278,11 +288,11 @@ func (s *Store) MayReturn(now time.Time) bool {
 // (an Offline store still serves), it is not destroyed, and its last heartbeat is not
 // older than DisconnectedAfter.
 func (s *Store) Live(now time.Time) bool {
-	return !s.Gone() && !s.PhysicallyDestroyed && s.hasRecentHeartbeat(now)
+	return !s.Gone() && !s.PhysicallyDestroyed && s.HasRecentHeartbeat(now)
 }
 
-// hasRecentHeartbeat reports whether PD receives the heartbeats of the store.
-func (s *Store) hasRecentHeartbeat(now time.Time) bool {
+// HasRecentHeartbeat reports whether PD receives the heartbeats of the store.
+func (s *Store) HasRecentHeartbeat(now time.Time) bool {
 	age, ok := s.HeartbeatAge(now)
 	return ok && age <= DisconnectedAfter && !s.Disconnected()
 }

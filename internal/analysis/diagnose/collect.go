@@ -236,7 +236,7 @@ func (c *collector) simulateScaleIn(leaving []cluster.StoreID) *cluster.Snapshot
 			s.State = cluster.Offline
 		}
 
-		s.PhysicallyDestroyed = s.PhysicallyDestroyed && c.isSilent(s)
+		s.PhysicallyDestroyed = s.PhysicallyDestroyed && c.lacksHeartbeats(s)
 	}
 
 	return &snap

@@ -127,7 +127,7 @@ func (c *collector) countUnavailable(stores storeList, unsure bool) *cluster.Reg
 	failed := map[cluster.StoreID]bool{}
 
 	for i, s := range stores {
-		failed[s.ID] = !c.isSilent(s) // a silent store is evaluated by its recorded state
+		failed[s.ID] = !c.lacksHeartbeats(s) // a silent store is evaluated by its recorded state
 
 		c.addVisitor(s.ID, func(r *cluster.Region) {
 			if slices.ContainsFunc(stores[:i], func(s *cluster.Store) bool {
@@ -299,7 +299,7 @@ func (c *collector) discardPartialCounts(ids []cluster.StoreID, err error) {
 			c.Unread[fieldPeerRoles] = err.Error()
 		}
 
-		if slices.Contains(c.opts.Stores, s.ID) || s.Leaving() || c.isSilent(s) {
+		if slices.Contains(c.opts.Stores, s.ID) || s.Leaving() || c.lacksHeartbeats(s) {
 			c.Unread[FieldRegions] = err.Error()
 		}
 	}

@@ -124,7 +124,7 @@ func (a *analyzer) describeHeartbeat(s *cluster.Store) string {
 		text += "; it was force-deleted, which cannot be undone"
 	}
 
-	if slices.Contains(a.Down, s.ID) && !a.isSilent(s) {
+	if slices.Contains(a.Down, s.ID) && !a.lacksHeartbeats(s) {
 		text += ", but the leaders report its replicas as down"
 	}
 
@@ -232,7 +232,7 @@ func (a *analyzer) adviseAfterRecovery(early cluster.EarlyTombstone) advice.Advi
 // store is dead, checkUnavailableRegions reports the Regions that needed it.
 func checkForcedStores(a *analyzer) {
 	forced := a.subjects.filter(func(s *cluster.Store) bool {
-		return s.PhysicallyDestroyed && !s.Gone() && !a.isSilent(s)
+		return s.PhysicallyDestroyed && !s.Gone() && !a.lacksHeartbeats(s)
 	})
 
 	a.reportStores(problem, forced, a.describeHeartbeat, "%s {was|were} force-deleted but still {sends|send} heartbeats").

@@ -258,8 +258,8 @@ func (ev *Evidence) filterByAbility(a cluster.Ability, stores storeList) storeLi
 	})
 }
 
-// isSilent reports whether a store has stopped sending heartbeats or has not sent one yet.
-func (ev *Evidence) isSilent(s *cluster.Store) bool {
+// lacksHeartbeats reports whether a store has stopped sending heartbeats or has not sent one yet.
+func (ev *Evidence) lacksHeartbeats(s *cluster.Store) bool {
 	return ev.Has(s, cluster.Silent) || ev.Has(s, cluster.Unheard)
 }
 

@@ -48,7 +48,8 @@ func DescribeUnconfirmed(snap *cluster.Snapshot, unwritable []string) string {
 		cmp.Or(fault, "the network between PD and the "+humanize.Inflect(len(stores), "{store|stores}"))
 }
 
-func isUnverified(s *cluster.Store) bool { return s.Doubt == cluster.DoubtUnverified }
+// isUnverified reports whether nothing shows that an Unconfirmed store runs.
+func isUnverified(s *cluster.Store) bool { return s.Doubt == cluster.DoubtUnverified || s.Doubt == "" }
 
 // describePDFault returns the fault of PD that explains missing heartbeats, or "".
 func describePDFault(snap *cluster.Snapshot, unwritable []string) string {
@@ -97,7 +98,7 @@ func checkUnconfirmedStores(a *analyzer) {
 	isPDFaulty := describePDFault(a.Snapshot, suspects) != ""
 
 	result := undecided
-	if len(stores) == 1 && !isPDFaulty && stores[0].Doubt != cluster.DoubtUnverified {
+	if len(stores) == 1 && !isPDFaulty && !isUnverified(stores[0]) {
 		result = problem
 	}
 

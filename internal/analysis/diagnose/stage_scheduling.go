@@ -88,7 +88,7 @@ func checkUnsafeRecovery(a *analyzer) {
 	if len(a.Recovered) > 0 {
 		next = advice.New("keep the hosts of %s powered off, and %v", cluster.StoresText(a.Recovered), next)
 
-		if awaited := a.all.filter(a.isSilent).without(a.stores(a.Recovered...)); awaited != nil {
+		if awaited := a.all.filter(a.lacksHeartbeats).without(a.stores(a.Recovered...)); awaited != nil {
 			next = advice.New("start %s, which the recovery is waiting for; %v", awaited, next)
 		}
 	}

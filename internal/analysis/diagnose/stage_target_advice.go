@@ -142,7 +142,7 @@ func (a *analyzer) explainShortage(f *findingBuilder, groups blockedList) string
 	engine, n := a.engineFor(h), mostMissing(groups)
 
 	f.needed = n
-	f.withAdvice(a.recoveryAdvice(a.staying.withEngine(engine).filter(a.isSilent))...).
+	f.withAdvice(a.recoveryAdvice(a.staying.withEngine(engine).filter(a.lacksHeartbeats))...).
 		withAdvice(a.keepStoreAdvice(h, n)...)
 
 	f.withAdvicef("%s%s", a.addTargetAdvice(h, 1, false), humanize.PluralWord(n, "", " (each new store counts as one)"))

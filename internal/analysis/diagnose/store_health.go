@@ -28,7 +28,7 @@ func checkSilentStores(a *analyzer) {
 	}
 
 	unexplained := a.unreported(a.all).filter(func(s *cluster.Store) bool {
-		return a.isSilent(s) && a.Hosts[s.ID].State == "" && !a.Has(s, cluster.Unconfirmed)
+		return a.lacksHeartbeats(s) && a.Hosts[s.ID].State == "" && !a.Has(s, cluster.Unconfirmed)
 	})
 
 	staying := unexplained.filter(isUp).without(a.subjects)

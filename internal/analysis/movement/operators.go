@@ -50,7 +50,7 @@ func FindOperatorsOnDeadStores(running []cluster.Operator, stores cluster.Stores
 
 		dead := lists.Where(awaited, func(id cluster.StoreID) bool {
 			s := stores[id]
-			return s != nil && (s.Gone() || s.Silent(now) && s.Doubt == "")
+			return s != nil && (s.Gone() || s.Dead(now))
 		})
 
 		if dead != nil &&

@@ -32,8 +32,6 @@ func FindRepair(ctx context.Context, pd PD, snap *cluster.Snapshot) (*Override, 
 func silentStores(snap *cluster.Snapshot) []*cluster.Store {
 	return cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		hasRegions := s.RegionCount > 0 && !s.Gone()
-		isSilent := s.Silent(snap.ReadAt) || s.Unheard() || s.PhysicallyDestroyed
-
-		return hasRegions && isSilent
+		return hasRegions && !s.Live(snap.ReadAt)
 	})
 }

@@ -89,9 +89,9 @@ func CheckTunable(snap *cluster.Snapshot, leaving []cluster.StoreID, unlimited b
 		return err
 	}
 
-	isUnderRepair := func(s cluster.Store) bool { return slices.Contains(leaving, s.ID) && s.Silent(snap.ReadAt) }
+	isDeadAndLeaving := func(s cluster.Store) bool { return slices.Contains(leaving, s.ID) && s.Dead(snap.ReadAt) }
 
-	byStore, unknown := Latencies(lists.Without(snap.Stores, isUnderRepair), snap.ReadAt)
+	byStore, unknown := Latencies(lists.Without(snap.Stores, isDeadAndLeaving), snap.ReadAt)
 	if unknown != "" {
 		return errors.New(unknown)
 	}
@@ -125,14 +125,13 @@ func (s *Scope) Limits(speed float64) map[cluster.StoreID]float64 {
 
 // Latencies returns the write latency of each TiKV store. unknown is the reason why one is missing, or "".
 // A store without heartbeats counts as missing, because the scale-in may have overloaded it. It is ignored
-// if it is leaving or has been down for too long to be restarting, since it receives no Regions.
+// if it is dead and leaving, or has been down for too long to be restarting, since it receives no Regions.
 func Latencies(stores []cluster.Store, now time.Time) (byStore map[cluster.StoreID]time.Duration, unknown string) {
 	byStore = make(latencies)
 	for i := range stores {
 		s := &stores[i]
 		switch {
-		case s.Engine() != cluster.TiKV || s.Gone() || s.Unheard() ||
-			s.Silent(now) && (s.Leaving() || !s.MayReturn(now)):
+		case s.Engine() != cluster.TiKV || s.Gone() || s.Unheard() || !s.MayReturn(now) || s.Leaving() && s.Dead(now):
 		case s.Silent(now):
 			unknown = "PD receives no heartbeats from store " + s.ID.String()
 		case s.IsBusy || s.Slow():

@@ -43,7 +43,7 @@ func (f *Store) CheckHeartbeatAge(s *cluster.Store, at time.Time) []finding.Find
 		found.Remediation = advice.New("wait a minute and run the command again; "+
 			"if the store never starts, take it offline: %v", f.CheckScaleIn())
 
-	case age > cluster.DisconnectedAfter, s.Disconnected(), f.stopsAlive:
+	case !s.HasRecentHeartbeat(at), f.stopsAlive:
 		return nil
 
 	default:
