@@ -13,6 +13,29 @@ import (
 	"ebb/topology"
 )
 
+// NamesOnlyDeadStores reports whether a scale-in of nodes, which names have selected, is a removal of dead stores.
+// Such a command ignores pauses, queues, and the risks fault-tolerance and degraded.
+//
+// A command that also names a store that has already left is not. It continues a queue, and must not skip the
+// checks just because its last store briefly sends no heartbeats. Stores that have left do not count if they are
+// selected by the name of a host that has other stores.
+func NamesOnlyDeadStores(snap *cluster.Snapshot, names []string, nodes []topology.Node) bool {
+	var ids []cluster.StoreID
+
+	for _, n := range nodes {
+		host := cluster.HostOf(n.Name())
+		remainsOnHost := func(other topology.Node) bool { return !other.Store.Gone() && cluster.HostOf(other.Name()) == host }
+
+		if !n.Store.Gone() {
+			ids = append(ids, n.Store.ID)
+		} else if !slices.Contains(names, host) || !slices.ContainsFunc(nodes, remainsOnHost) {
+			return false
+		}
+	}
+
+	return snap.AreDead(ids)
+}
+
 // deadStoreProbeTime is the total time for which probes may delay a scale-in of dead stores.
 const deadStoreProbeTime = 5 * time.Second
 
@@ -41,8 +64,8 @@ func (b *probeBudget) isUnresponsive(id cluster.StoreID) bool {
 	return found
 }
 
-// LimitProbes returns the context for probes of the stores in snap. It has a deadline only while all of
-// [Usage.ScaleInNames] are dead. The caller must call done when the probes have ended.
+// LimitProbes returns the context for probes of the stores in snap. It has a deadline only while
+// [Usage.ScaleInNames] names only dead stores. The caller must call done when the probes have ended.
 func (sess *Session) LimitProbes(ctx context.Context, snap *cluster.Snapshot) (_ context.Context, done func()) {
 	if sess.findDeadTargets(snap) == nil {
 		return ctx, func() {}
@@ -57,26 +80,21 @@ func (sess *Session) LimitProbes(ctx context.Context, snap *cluster.Snapshot) (_
 	}
 }
 
-// findDeadTargets returns the stores of the session's scale-in if all are dead and one is still Up, or else nil.
+// findDeadTargets returns the stores of the session's scale-in if it names only dead stores and one is still Up,
+// or else nil.
 func (sess *Session) findDeadTargets(snap *cluster.Snapshot) []cluster.StoreID {
 	if len(sess.Options.ScaleInNames) == 0 {
 		return nil
 	}
 
 	nodes, err := sess.Match(snap).Select(sess.Options.ScaleInNames)
-	if err != nil {
+	isUp := func(n topology.Node) bool { return n.Store != nil && n.Store.State == cluster.Up }
+
+	if err != nil || !NamesOnlyDeadStores(snap, sess.Options.ScaleInNames, nodes) || !slices.ContainsFunc(nodes, isUp) {
 		return nil
 	}
 
-	nodes = lists.Without(nodes, func(n topology.Node) bool { return n.Store.Gone() })
-	mayServe := func(n topology.Node) bool { return !snap.Has(n.Store, cluster.Dead) }
-	isUp := func(n topology.Node) bool { return n.Store.State == cluster.Up }
-
-	if slices.ContainsFunc(nodes, mayServe) || !slices.ContainsFunc(nodes, isUp) {
-		return nil
-	}
-
-	return StoreIDs(nodes)
+	return StoreIDs(lists.Without(nodes, func(n topology.Node) bool { return n.Store.Gone() }))
 }
 
 // probeWithinBudget probes the stores of snap within the budget, and reports whether that applies. It

@@ -281,6 +281,7 @@ func TestSlowProbesAreExplainedOnce(t *testing.T) {
 }
 
 // Store 3 is dead. Store 2 is starved of CPU: it writes, but its status port needs 10 seconds.
+// Store 4 is Tombstone.
 func TestOnlyRemovalOfDeadStoresLimitsItsProbes(t *testing.T) {
 	for name, tt := range map[string]struct {
 		names     []string
@@ -288,12 +289,14 @@ func TestOnlyRemovalOfDeadStoresLimitsItsProbes(t *testing.T) {
 	}{
 		"scale-in of the dead store":    {[]string{"3"}, true},
 		"scale-in of a live store, too": {[]string{"3", "1"}, false},
+		"queue with a Tombstone store":  {[]string{"4", "3"}, false},
 		"another command":               {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://a:2379"))
-				pd.AddStores(1, 2, 3)
+				pd.AddStores(1, 2, 3, 4)
+				pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Tombstone })
 				time.Sleep(time.Hour) // the leader is no longer new
 				pd.EditStore(2, func(s *cluster.Store) { s.SlowScore, s.WriteLatency = 100, new(time.Second) })
 				pd.Silence(3, time.Minute)

@@ -71,6 +71,11 @@ func (s *Snapshot) With(c Condition) []*Store {
 	return FilterStores(s.Stores, func(store *Store) bool { return s.Has(store, c) })
 }
 
+// AreDead reports whether ids is not empty, and each is a Dead store.
+func (s *Snapshot) AreDead(ids []StoreID) bool {
+	return len(ids) > 0 && !slices.ContainsFunc(ids, func(id StoreID) bool { return !s.Has(s.Store(id), Dead) })
+}
+
 // Can reports whether a store is neither gone nor destroyed, and no condition bars the ability.
 func (s *Snapshot) Can(store *Store, a Ability) bool { return store.can(a, s.ReadAt, s) }
 

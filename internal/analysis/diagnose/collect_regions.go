@@ -38,7 +38,7 @@ func (c *collector) addVisitor(store cluster.StoreID, visit func(*cluster.Region
 func (c *collector) prepareSurvey(q *Subjects, asked []cluster.StoreID) {
 	q.Asked = c.stores(asked...).ids()
 	q.survey = c.newModel(q.Asked...).NewSurvey(q.Asked...)
-	q.survey.RemovesDeadStores = !c.opts.IsRoutine && len(c.filterByCondition(cluster.Dead, c.stores(asked...))) == len(q.Asked)
+	q.survey.RemovesDeadStores = !c.opts.IsRoutine && c.AreDead(q.Asked)
 	q.Summaries = make([]StoreSummary, len(q.Asked))
 
 	for i, s := range c.stores(asked...) {

@@ -160,7 +160,7 @@ func (a *analyzer) recommend(action advice.Action, stores storeList, options ...
 
 // addPrerequisites returns the advice to run a command on stores, after what has to precede it.
 func (a *analyzer) addPrerequisites(command advice.Command, stores storeList) advice.Advice {
-	isPredictable := stores.filter(isUp) == nil || len(a.filterByCondition(cluster.Dead, stores)) == len(stores)
+	isPredictable := stores.filter(isUp) == nil || a.AreDead(stores.ids())
 	missing := a.replication.MaxReplicas - len(a.staying.withEngine(cluster.TiKV).without(stores))
 
 	// PD refuses a scale-in that leaves fewer Up stores, dead ones included, than replicas

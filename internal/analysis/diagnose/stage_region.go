@@ -68,7 +68,13 @@ func (a *analyzer) markUnknownMajorities() {
 
 	slow := a.filterByCondition(cluster.MayHang, a.all)
 
-	if a.removesDeadStores() && (slow != nil || a.With(cluster.Unconfirmed) != nil) {
+	// Only the stores that would start to leave count, whichever others the command names.
+	starting := a.planned
+	if starting == nil {
+		starting = a.subjects
+	}
+
+	if a.AreDead(starting.ids()) && (slow != nil || a.With(cluster.Unconfirmed) != nil) {
 		for i := earlier; i < len(a.inconclusive); i++ {
 			f := &a.inconclusive[i]
 			f.Result = warning
@@ -82,16 +88,6 @@ func (a *analyzer) markUnknownMajorities() {
 		a.current.Result = undecided
 		a.current.Reason = slow.format("ebb could not observe the writes of %s")
 	}
-}
-
-// removesDeadStores reports whether all the stores to be scaled in are dead.
-func (a *analyzer) removesDeadStores() bool {
-	stores := a.planned
-	if stores == nil {
-		stores = a.subjects
-	}
-
-	return stores != nil && len(a.filterByCondition(cluster.Dead, stores)) == len(stores)
 }
 
 func (a *analyzer) hasJustFailed(s *cluster.Store) bool { return s.HasJustFailed(a.ReadAt) }
@@ -162,7 +158,7 @@ func checkUnavailableRegions(a *analyzer) {
 			"if the problem remains, %s", searchLogsAdvice(both))
 	case failed == nil:
 		f.withAdvicef("%s", searchLogsAdvice(both))
-	case len(a.filterByCondition(cluster.Dead, failed)) == len(failed): // a running store still has its data
+	case a.AreDead(failed.ids()): // a running store still has its data
 		f.withAdvice(a.recommendRecovery(failed))
 	}
 

@@ -61,13 +61,13 @@ func (p *Pass) newLock(operation, key string) *clusterLock {
 }
 
 // isUrgent reports whether the change continues if the key of the lock cannot be read: it undoes a scale-in, or
-// removes dead stores.
+// its own stores are dead. Other stores of the job can be live.
 func (l *clusterLock) isUrgent() bool {
 	if l.isUndo {
 		return true
 	}
 
-	return change.TraitsOf(l.operation).Drains && l.pass.Stores.AreDead(l.pass.Session.Snap)
+	return change.TraitsOf(l.operation).Drains && l.pass.Session.Snap.AreDead(l.pass.Stores.IDs())
 }
 
 // acquire takes the lock. If the lock is held already, it returns an error if the lock was lost.

@@ -55,11 +55,14 @@ func (r *Reconciler) NewJobRequest(ctx context.Context, jobs *Jobs, selected Sel
 	}
 
 	names := lists.Map(selected.Names, strings.TrimSpace)
+	namesRemovedStore := len(r.outcomes) > 0 // selected.Nodes lacks such a store
+	hasOnlyDeadStores := !namesRemovedStore && session.NamesOnlyDeadStores(r.session.Snap, names, selected.Nodes)
+
 	q := &JobRequest{Jobs: jobs, Command: job.Command{
 		Operation:         selected.Operation,
 		Overrides:         r.shared.config.Overrides,
 		OneByOne:          selected.OneByOne,
-		RemovesDeadStores: change.TraitsOf(selected.Operation).Drains && r.namesOnlyDeadStores(names, selected.Nodes),
+		RemovesDeadStores: change.TraitsOf(selected.Operation).Drains && hasOnlyDeadStores,
 	}}
 	records := jobs.Records
 
@@ -124,26 +127,6 @@ func (q *JobRequest) DecisionFor(s Store) job.StoreDecision {
 // Entries returns the entries for the job that takes stores of the request to their target. They list no deletions.
 func (q *JobRequest) Entries(stores Stores) []job.StoreSpec {
 	return lists.Map(stores, func(s Store) job.StoreSpec { return q.DecisionFor(s).Entry })
-}
-
-// namesOnlyDeadStores reports whether a scale-in is a removal of dead stores.
-//
-// A command that also names a store that has already left is not. It continues a queue, and must not skip the
-// checks just because its last store briefly sends no heartbeats. Tombstone stores that are selected only by the name
-// of their host do not count.
-func (r *Reconciler) namesOnlyDeadStores(names []string, nodes []topology.Node) bool {
-	if len(r.outcomes) > 0 { // a named store was removed
-		return false
-	}
-
-	named := newStores(nodes).Except(func(s Store) bool {
-		return s.HasLeft() && slices.ContainsFunc(nodes, func(n topology.Node) bool {
-			host := cluster.HostOf(n.Name())
-			return !n.Store.Gone() && host == cluster.HostOf(s.Node.Name()) && slices.Contains(names, host)
-		})
-	})
-
-	return named.AreDead(r.session.Snap)
 }
 
 // placesOf returns the addresses and hosts by which names select a store. It returns nil if they include its ID.

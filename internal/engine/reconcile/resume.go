@@ -7,6 +7,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
+	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -40,7 +41,8 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 	q := &JobRequest{Jobs: jobs, Resumed: &rest, isVerified: isVerified}
 	q.Command = job.Command{Operation: j.Command, OneByOne: j.Spec.OneByOne}
 
-	hasOnlyDeadStores := len(nodes) == len(j.Spec.Stores) && newStores(nodes).AreDead(r.session.Snap)
+	namesRemovedStore := len(nodes) < len(j.Spec.Stores) // or one that was cancelled
+	hasOnlyDeadStores := !namesRemovedStore && session.NamesOnlyDeadStores(r.session.Snap, nil, nodes)
 	q.Command.RemovesDeadStores = j.Traits().Drains && hasOnlyDeadStores
 
 	for _, s := range lists.Without(j.Spec.Stores, func(s job.StoreSpec) bool { return jobs.isFinished(j, &s) }) {

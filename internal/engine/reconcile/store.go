@@ -220,9 +220,3 @@ func (l Stores) Nodes() []topology.Node {
 func (l Stores) Specs(target job.Phase) []job.StoreSpec {
 	return lists.Map(l, func(s Store) job.StoreSpec { return s.Spec(target) })
 }
-
-// AreDead reports whether the list is not empty, and a snapshot shows all of its stores as dead.
-func (l Stores) AreDead(snap *cluster.Snapshot) bool {
-	dead := l.Where(func(s Store) bool { return snap.Has(snap.Store(s.ID), cluster.Dead) })
-	return len(l) > 0 && len(dead) == len(l)
-}

@@ -26,7 +26,7 @@ type planner struct{ *preflight.Builder }
 // newPlanner returns the planner for a scale-in that names exactly the targets of req.
 func newPlanner(snap *cluster.Snapshot, req *preflight.Request) *planner {
 	p := &planner{preflight.NewBuilder(change.OpCheck, snap, req)}
-	p.Request.RemovesDeadStores = !slices.ContainsFunc(p.Targets, func(s *cluster.Store) bool { return !snap.Has(s, cluster.Dead) })
+	p.Request.RemovesDeadStores = snap.AreDead(cluster.StoreIDs(p.Targets))
 
 	return p
 }

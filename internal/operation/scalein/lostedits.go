@@ -57,7 +57,7 @@ func (e *editRepeater) finish(ctx context.Context, p *reconcile.Pass) {
 	}
 
 	check := p.AwaitTiup
-	if p.Stores.In(job.Offline).AreDead(p.Session.Snap) { // the operator can have more to repair
+	if p.Session.Snap.AreDead(p.Stores.In(job.Offline).IDs()) { // the operator can have more to repair
 		check = p.Session.CheckTiupIdle
 	}
 

@@ -58,7 +58,7 @@ func (o *operation) checkMayStart(ctx context.Context, p *reconcile.Pass) error 
 	isPaused := slices.ContainsFunc(starting, func(s reconcile.Store) bool { return record.Settings[s.ID].IsPaused(now) })
 
 	switch {
-	case o.removesDeadStores() && starting.AreDead(p.Session.Snap):
+	case o.removesDeadStores() && p.Session.Snap.AreDead(starting.IDs()):
 	case o.removesDeadStores(): // the store has lost its exemption
 		revived := cluster.StoresText(starting.IDs()) + " can no longer be treated as dead"
 		return &change.ClusterChangedError{Command: change.OpScaleIn, Changes: []string{revived}}
