@@ -100,7 +100,6 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 
 		probe.WarnReturnedStoresOnRecord(ctx, sess)
 		sess.WarnTruncatedTopology()
-		defer throttle.WarnOfPermanentLimits(sess, inv.Limits)
 		defer throttle.NoteLimits(sess, doc.Limits)
 	}
 

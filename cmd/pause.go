@@ -21,7 +21,6 @@ type pauseOptions struct {
 	changeOptions
 	duration time.Duration
 	until    string
-	risks    []string
 }
 
 func newPauseCommand(env *Env) *cobra.Command {
@@ -58,7 +57,7 @@ To end the pause early, run ebb resume.` + changeExitStatus(),
 				return err
 			}
 
-			pause := throttle.PauseOptions{For: opts.duration, Reason: opts.reason, Risks: opts.risks}
+			pause := throttle.PauseOptions{For: opts.duration, Reason: opts.reason}
 			if opts.until != "" {
 				pause.Until = until
 			}
@@ -71,7 +70,6 @@ To end the pause early, run ebb resume.` + changeExitStatus(),
 	}
 
 	opts.register(c)
-	registerRisks(c, &opts.risks)
 	c.Flags().DurationVar(&opts.duration, "for", time.Hour, "pause for `DURATION`")
 	c.Flags().StringVar(&opts.until, "until", "", "pause until `TIME`: 18:00, \"2026-03-02 18:00\" or RFC 3339")
 	c.MarkFlagsMutuallyExclusive("for", "until")

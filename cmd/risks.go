@@ -57,12 +57,6 @@ var knownRisks = []knownRisk{
 			"within seconds, too soon to cancel.",
 	},
 	{
-		name:     "permanent-limit",
-		commands: []string{"scale-in", "pause", "tune"},
-		text: "Store limits do not expire on this PD. If ebb is killed, a lowered limit stays until ebb restores " +
-			"it.",
-	},
-	{
 		name:     "unfenced",
 		commands: []string{"force-remove"},
 		text: "ebb could not verify that the store is stopped. The store may still run, or restart with stale " +

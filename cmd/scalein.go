@@ -2,13 +2,16 @@ package cmd
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
 	"ebb/internal/operation/prune"
 	"ebb/internal/operation/scalein"
 	"ebb/internal/operation/throttle"
@@ -109,6 +112,13 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Rec
 	names, err := o.resolveNodeNames(ctx, env, r)
 	if err != nil {
 		return err
+	}
+
+	if err := limits.CheckSupported(r.Session().Snap); err != nil && len(o.to) > 0 {
+		withoutTo := replaceFlags(withoutDigest(env.Args), []string{"--to="})
+
+		return failure.Refused.Wrap(fmt.Errorf("scale-in: cannot use --to: %w", err),
+			"to let PD choose the target stores: %v", advice.Run(env.formatCommand(withoutTo)))
 	}
 
 	opts := scalein.Options{

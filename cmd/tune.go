@@ -30,7 +30,6 @@ type tuneOptions struct {
 	waitOptions
 	pace  paceFlags
 	reset bool
-	risks []string
 }
 
 // tuneDocument is printed by ebb tune without a change.
@@ -83,7 +82,6 @@ limits that a killed process has left. To end a pause, run ebb resume.` +
 	opts.changeOptions.register(c)
 	opts.waitOptions.register(c)
 	opts.registerNotify(c)
-	registerRisks(c, &opts.risks)
 
 	for _, name := range []string{"speed", "rate", "window"} {
 		c.MarkFlagsMutuallyExclusive("reset", name)
@@ -100,11 +98,11 @@ func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
 
 	if speed != job.DefaultSpeed {
 		return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-			return scalein.SpeedUp(ctx, r, scalein.Options{Names: o.nodes, Speed: speed, Schedule: schedule, Risks: o.risks, Runtime: o.runtime()})
+			return scalein.SpeedUp(ctx, r, scalein.Options{Names: o.nodes, Speed: speed, Schedule: schedule, Runtime: o.runtime()})
 		})
 	}
 
-	opts := throttle.TuneOptions{Names: o.nodes, Schedule: schedule, RestoresSpeed: o.pace.speed != "", Resets: o.reset, Risks: o.risks}
+	opts := throttle.TuneOptions{Names: o.nodes, Schedule: schedule, RestoresSpeed: o.pace.speed != "", Resets: o.reset}
 
 	if schedule.IsRestrictive() {
 		return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
@@ -166,7 +164,6 @@ func (o *tuneOptions) showLimits(ctx context.Context, env *Env, args []string) e
 	}
 
 	throttle.NoteLimits(sess, lists.Where(doc.Limits, func(s limits.Status) bool { return s.Effect != limits.InForce }))
-	throttle.WarnOfPermanentLimits(sess, own)
 
 	if own.IsEmpty() && len(all) > 0 && len(sess.LeavingNodes()) > 0 {
 		env.Hintf("to speed up the scale-in: %v", advice.Tune.On(sess.ClusterArgs).With(advice.Speed(string(job.AutoSpeed))))

@@ -175,6 +175,7 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 		pd.Edit(func(s *pdtest.State) { s.Recovery = []string{first, "Unsafe recovery Finished"} })
 	},
 	"drop-ttls":              func(pd *pdtest.PD, _ *words) { pd.DropTemporaryLimits() },
+	"upgrade-to-26.3":        func(pd *pdtest.PD, _ *words) { pd.Upgrade(pdtest.V26_3) },
 	"stop-clock":             func(pd *pdtest.PD, _ *words) { pd.StopClock() },
 	"delete-store":           func(pd *pdtest.PD, w *words) { pd.DeleteStore(id(w)) },
 	"cancel-delete":          func(pd *pdtest.PD, w *words) { pd.CancelDelete(id(w)) },

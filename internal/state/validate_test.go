@@ -75,7 +75,7 @@ var invalidKeys = []struct{ key, value, reason string }{
 	{"/ebb/limits2", `{}`, "another key"},
 	{"/ebb/limits", `{"processes":[{"speed":{"add_peer":{"1":-1}}}]}`, "invalid speed"},
 	{"/ebb/limits", `{"settings":{"1":{"rate":0.5}}}`, "invalid rate"},
-	{"/ebb/limits", `{"written":[{"store_id":1,"type":"add-peer","rate":15,"cause":"cordon","original":999}]}`, "invalid limit"},
+	{"/ebb/limits", `{"written":[{"store_id":1,"type":"add-peer","rate":15,"cause":"cordon"}]}`, "invalid limit"},
 }
 
 func TestInvalidKeyIsNeverUsed(t *testing.T) {

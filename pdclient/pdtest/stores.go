@@ -388,6 +388,15 @@ func (pd *PD) DropTemporaryLimits() {
 	clear(pd.temporary)
 }
 
+// Upgrade changes the version of PD. From 26.3, the limits that have a TTL end.
+func (pd *PD) Upgrade(p Profile) {
+	defer pd.lock()()
+
+	if pd.profile = p; p >= V26_3 {
+		clear(pd.temporary)
+	}
+}
+
 // ttlPrefix is the prefix of the keys in which PD stores its temporary settings.
 const ttlPrefix = "/config/ttl/"
 

@@ -123,15 +123,10 @@ func (a *analyzer) reportUnwantedLimit(l *movement.OwnLimit) *findingBuilder {
 
 	f := a.report(problem, summary, l, l.Reason).
 		withVariant(UnwantedLimit).
+		withEvidence("stores/limit: PD does not list the limit, because it has a TTL").
 		withAdvice(advice.New("restore the store limits: %v", advice.ResetLimits(a.clusterArgs(), l.Stores...)))
 
-	if l.IsPermanent {
-		f.withEvidence("stores/limit: the limit has no TTL, so PD never restores it")
-	} else {
-		f.withEvidence("stores/limit: PD does not list the limit, because it has a TTL")
-	}
-
-	if l.IsLeftOver && !l.IsPermanent && len(a.Dead)+len(a.Lacking) == 0 { // it expires soon, and delays no repair
+	if l.IsLeftOver && len(a.Dead)+len(a.Lacking) == 0 { // it expires soon, and delays no repair
 		f.Result = warning
 	}
 

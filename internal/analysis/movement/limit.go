@@ -28,8 +28,6 @@ type OwnLimit struct {
 	IsBlocking bool   `json:"blocking,omitempty"`
 	IsLeftOver bool   `json:"left_over,omitempty"`
 	Reason     string `json:"reason,omitempty"`
-	// IsPermanent is set if the limit has no TTL.
-	IsPermanent bool `json:"permanent,omitempty"`
 }
 
 // Stops reports whether the limit lets no Region leave a store.

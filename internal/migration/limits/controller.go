@@ -2,7 +2,6 @@ package limits
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"reflect"
@@ -268,7 +267,7 @@ func (c *Controller) read(ctx context.Context) (s *State, maySet bool) {
 		c.repairUnknownSince = now
 	}
 
-	// A limit with a TTL expires while ebb cannot check for repairs. A permanent limit is lifted after the same time.
+	// A limit is not renewed while ebb cannot check for repairs. A pause can have a TTL of days, so it is lifted instead.
 	isUnknownTooLong := repairErr != nil && now.Sub(c.repairUnknownSince) >= TTL
 	if repair == nil && isUnknownTooLong {
 		repair = &Override{ForRepair, "ebb could not check whether Regions need repair"}
@@ -311,8 +310,7 @@ func (c *Controller) readCluster(ctx context.Context, now time.Time) error {
 	return c.readStoresAndLimits(ctx)
 }
 
-// readStoresAndLimits replaces c.snap with an updated copy. If a request fails, the copy keeps the old values. The limits
-// of a PD without TTLs are an exception: ebb changes them, so old values could hide a limit that has to be lifted.
+// readStoresAndLimits replaces c.snap with an updated copy. If a request fails, the copy keeps the old values.
 func (c *Controller) readStoresAndLimits(ctx context.Context) error {
 	snap := *c.snap
 	c.snap = &snap
@@ -332,10 +330,6 @@ func (c *Controller) readStoresAndLimits(ctx context.Context) error {
 	if limitsErr == nil {
 		snap.Limits = limits
 		return err
-	}
-
-	if errors.Is(CheckSupported(&snap), ErrNoTTL) {
-		snap.Limits = nil
 	}
 
 	return firstError(err, fmt.Errorf("read the store limits: %w", limitsErr))

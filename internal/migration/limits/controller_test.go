@@ -28,7 +28,7 @@ func TestRepairsHavePriority(t *testing.T) {
 		a.reconcile()
 		w.wantLeavingRate(5)
 		w.wantAddPeer(4, cordoned)
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "any process lifts a pause, and watch does not apply it again", func(w *world) {
 		w.start("pause").pause(time.Hour)
@@ -45,7 +45,7 @@ func TestRepairsHavePriority(t *testing.T) {
 
 		w.start("prune").exit()
 		w.wantLeavingRate(limits.Stopped)
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "a lift needs no etcd", func(w *world) {
 		a := w.start("a").runScaleIn()
@@ -55,7 +55,7 @@ func TestRepairsHavePriority(t *testing.T) {
 		w.pd.Silence(2, time.Minute)
 		w.run(limits.Interval, a)
 		w.wantLeavingRate(unlimited)
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	for pattern, wait := range map[string]time.Duration{"POST /v3/*": 30 * time.Second, "GET /config*": limits.Interval} {
 		runInWorld(t, "a lift waits at most once for a request that hangs", func(w *world) {
@@ -88,7 +88,7 @@ func TestRepairsHavePriority(t *testing.T) {
 		w.pd.ClearFaults()
 		a.reconcile()
 		w.wantAddPeer(3, configured)
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "limits end if ebb cannot check for repairs", func(w *world) {
 		w.start("pause").pause(time.Hour)
@@ -98,7 +98,7 @@ func TestRepairsHavePriority(t *testing.T) {
 		w.run(limits.TTL+2*limits.Interval, a)
 		w.wantLeavingRate(unlimited)
 		w.wantAddPeer(4, configured)
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "limits stay if two checks fail a long time apart", func(w *world) {
 		a, failOnce := w.start("a").runScaleIn(4), pdtest.Fault{On: "GET /regions/check/*", Status: 400}
@@ -141,7 +141,7 @@ func TestLimitsEnd(t *testing.T) {
 		a.setSettings(limits.Settings{})
 		a.exit()
 		w.wantRestored()
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "by themselves after a crash", func(w *world) {
 		a := w.start("a").runScaleIn(4).tune(60)
@@ -158,7 +158,7 @@ func TestLimitsEnd(t *testing.T) {
 		w.start("a").runScaleIn(4).tune(60).kill()
 		w.start("prune").exit()
 		w.wantRestored()
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "except for a pause, which outlasts its process", func(w *world) {
 		a := w.start("a").runScaleIn()
@@ -183,7 +183,7 @@ func TestLimitsEnd(t *testing.T) {
 		if got := w.pd.Limit(4); got.AddPeer != configured || got.RemovePeer != configured {
 			w.Errorf("PD has made the limits %+v permanent", got)
 		}
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "also if the response to their write was lost", func(w *world) {
 		a := w.start("a")
@@ -195,7 +195,7 @@ func TestLimitsEnd(t *testing.T) {
 		w.pd.ClearFaults()
 		a.exit()
 		w.wantRestored()
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "with the rate that was configured meanwhile", func(w *world) {
 		a := w.start("a").runScaleIn(4)
@@ -206,7 +206,7 @@ func TestLimitsEnd(t *testing.T) {
 
 		time.Sleep(time.Minute)
 		w.wantAddPeer(4, 40)
-	}, withTTL, withoutTTL)
+	}, withTTL)
 }
 
 func TestNoLimitWithoutUndoRecord(t *testing.T) {
@@ -218,7 +218,7 @@ func TestNoLimitWithoutUndoRecord(t *testing.T) {
 		}
 
 		w.wantRestored()
-	}, withTTL, withoutTTL)
+	}, withTTL)
 }
 
 func TestProcessesAgree(t *testing.T) {
@@ -238,7 +238,7 @@ func TestProcessesAgree(t *testing.T) {
 		w.wantAddPeer(3, configured)
 		w.wantAddPeer(4, cordoned)
 		w.wantLeavingRate(limits.Stopped)
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "if a write overtakes the end of a pause", func(w *world) {
 		a := w.start("a").runScaleIn()
@@ -246,7 +246,7 @@ func TestProcessesAgree(t *testing.T) {
 
 		a.pause(time.Hour)
 		w.wantRestored()
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "if a new pause follows a lift that is not yet recorded", func(w *world) {
 		a := w.start("a").runScaleIn()
@@ -258,7 +258,7 @@ func TestProcessesAgree(t *testing.T) {
 
 		a.setSettings(limits.Settings{})
 		w.wantRestored()
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "if a lift overtakes a new pause", func(w *world) {
 		a := w.start("a").runScaleIn()
@@ -270,7 +270,7 @@ func TestProcessesAgree(t *testing.T) {
 
 		a.setSettings(limits.Settings{})
 		w.wantRestored()
-	}, withTTL, withoutTTL)
+	}, withTTL)
 }
 
 func TestSpeed(t *testing.T) {
@@ -347,33 +347,63 @@ func TestSpeed(t *testing.T) {
 		w.wantAddPeer(5, configured)
 	}, withTTL)
 
-	runInWorld(t, "is never raised without a TTL", func(w *world) {
-		w.start("a").tune(30)
+}
+
+func TestNoLimitWithoutTTL(t *testing.T) {
+	runInWorld(t, "whatever is requested", func(w *world) {
+		a := w.start("a").runScaleIn(4).tune(30)
+		a.pause(time.Hour)
+
+		if status, _ := a.State().StatusOf(1); status.Effect != limits.Overridden || status.YieldsTo != limits.Unsupported {
+			w.Errorf("the status of the pause is %+v", status)
+		}
+
+		a.exit()
 		w.pd.ExpectWrites(w)
 	}, withoutTTL)
+
+	runInWorld(t, "after an upgrade", func(w *world) {
+		a := w.start("a").runScaleIn(4)
+		a.pause(time.Hour)
+
+		w.pd.Upgrade(withoutTTL)
+		w.run(limits.TTL, a)
+		w.wantLeavingRate(unlimited)
+		w.wantAddPeer(4, configured)
+
+		a.setSettings(limits.Settings{})
+		a.exit()
+		w.wantRestored()
+	}, withTTL)
+
+	runInWorld(t, "but a beta still lifts the pause of an earlier version", func(w *world) {
+		w.start("pause").pause(time.Hour)
+
+		a := w.start("a")
+		a.pd.version = "v9.0.0-beta.1"
+		a.reconcile()
+		w.wantLeavingRate(unlimited)
+	}, withTTL)
 }
 
 func TestForgedRecordChangesNoConfiguredLimit(t *testing.T) {
 	const (
 		speed   = `{"processes":[{"id":%q,"speed":{"id":"x","until":"2100-01-01T00:00:00Z","speed":9,"add_peer":{"5":900}}}]}`
-		written = `{"written":[{"store_id":5,"type":%q,"rate":15,"cause":%q,"original":%v}]}`
+		written = `{"written":[{"store_id":5,"type":"add-peer","rate":15,"cause":%q,"until":"2100-01-01T00:00:00Z","unconfirmed":true}]}`
 	)
 
 	for name, record := range map[string]string{
 		"the speed of another process": fmt.Sprintf(speed, "b"),
 		"the speed of this process":    fmt.Sprintf(speed, "a"),
-		"a high original of a cordon":  fmt.Sprintf(written, "add-peer", "cordon", 900),
-		"a high original of a speed":   fmt.Sprintf(written, "remove-peer", "speed", 900),
-		"a high original of a rate":    fmt.Sprintf(written, "remove-peer", "rate", 900),
-		"a low original":               fmt.Sprintf(written, "remove-peer", "rate", 0.001),
-		"an original with a TTL":       `{"written":[{"store_id":5,"type":"add-peer","rate":15,"cause":"cordon","original":900,"until":"2100-01-01T00:00:00Z","unconfirmed":true}]}`,
+		"an undo record of a cordon":   fmt.Sprintf(written, "cordon"),
+		"an undo record of a speed":    fmt.Sprintf(written, "speed"),
 	} {
 		runInWorld(t, name, func(w *world) {
 			w.start("b")
 			a := w.start("a").runScaleIn()
 
 			w.pd.Put(recordKey, []byte(record))
-			w.run(limits.Interval, a)
+			a.reconcile()
 
 			if got := w.pd.EffectiveLimit(5); got.AddPeer != configured || got.RemovePeer != configured {
 				w.Errorf("the limits of store 5 are %+v, want %v", got, configured)
@@ -482,7 +512,7 @@ func TestUndoRecordKeepsConfiguredRate(t *testing.T) {
 		a.runScaleIn(4).exit()
 		b.exit()
 		w.wantRestored()
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "if a store starts between the read and the write", func(w *world) {
 		a := w.start("a").runScaleIn(3)
@@ -493,7 +523,7 @@ func TestUndoRecordKeepsConfiguredRate(t *testing.T) {
 		if n := w.pd.CountCalls("POST /store/4/limit"); n > 0 {
 			w.Errorf("%d limits were written that PD could make permanent", n)
 		}
-	}, withTTL, withoutTTL)
+	}, withTTL)
 }
 
 func TestUnreadableLimits(t *testing.T) {
@@ -507,7 +537,7 @@ func TestUnreadableLimits(t *testing.T) {
 		w.pd.ClearFaults()
 		w.start("resume").exit()
 		w.wantRestored()
-	}, withTTL, withoutTTL)
+	}, withTTL)
 
 	runInWorld(t, "delay no lift of a limit with a TTL", func(w *world) {
 		a := w.start("a").runScaleIn()
@@ -526,7 +556,7 @@ func TestUnreadableLimits(t *testing.T) {
 		w.failAlways("GET /stores")
 		w.run(limits.TTL+2*limits.Interval, a)
 		w.wantAddPeer(4, configured)
-	}, withTTL, withoutTTL)
+	}, withTTL)
 }
 
 func TestPauseEndsOnTime(t *testing.T) {
@@ -550,12 +580,13 @@ func TestPauseEndsOnTime(t *testing.T) {
 
 func TestLiftOnBetaTransfersLeader(t *testing.T) {
 	runInWorld(t, "because 9.0 refreshes no bucket for a permanent limit", func(w *world) {
+		w.start("before the upgrade").runScaleIn(4).kill()
+
 		a := w.start("a")
 		a.pd.version = "v9.0.0-beta.1"
-
-		a.runScaleIn(4).exit()
-		w.wantRefresh(refreshes{permanentWrites: 4, leaderTransfers: 1})
-	}, pdtest.V8_1)
+		a.exit()
+		w.wantRefresh(refreshes{leaderTransfers: 1})
+	}, pdtest.V8_5)
 }
 
 func TestStoreLimitV2(t *testing.T) {
@@ -586,5 +617,5 @@ func TestStatusNamesTheLimitThatPDHas(t *testing.T) {
 		if got, _ := a.State().StatusOf(1); got.String() != want {
 			w.Errorf("status = %q, want %q", got, want)
 		}
-	}, withTTL, withoutTTL)
+	}, withTTL)
 }

@@ -34,12 +34,14 @@ type Cluster struct {
 // Priority is a reason to override a wish.
 type Priority string
 
-// The reasons. NoProcess means that no running process maintains the wish.
+// The reasons. NoProcess means that no running process maintains the wish. Unsupported means that [CheckSupported]
+// fails, for example because PD was upgraded after the wish was stored.
 const (
 	ForRepair   Priority = "repair"
 	ForLowSpace Priority = "low-space"
 	ForScaleIn  Priority = "scale-in"
 	NoProcess   Priority = "no-process"
+	Unsupported Priority = "unsupported"
 )
 
 // Override is why a wish does not apply.
@@ -95,6 +97,10 @@ func (c Cluster) applies(w Wish) bool {
 
 // overrides returns for each wish why it does not apply, or nil if it does.
 func (c Cluster) overrides(wishes []Wish) []*Override {
+	if err := CheckSupported(c.Snapshot); err != nil {
+		return slices.Repeat([]*Override{{Unsupported, err.Error()}}, len(wishes))
+	}
+
 	domains := NewDomains(c.Snapshot, nil)
 
 	isStopped := make(map[cluster.StoreID]bool)
@@ -145,27 +151,13 @@ func (c Cluster) configuredRate(k Key) float64 {
 
 // wishes returns the limits that the settings and the processes of r request now. r must contain no dead process.
 func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
-	if isVersion2(snap) {
-		return nil
-	}
-
-	hasTTL := CheckSupported(snap) == nil
-
 	add := func(process *ProcessWishes, id cluster.StoreID, t cluster.LimitType, rate float64, cause Cause, until time.Time) {
-		if !hasTTL {
-			until = time.Time{}
-		}
-
 		limit := Limit{Key: Key{id, t}, Rate: rate, Cause: cause, Until: until}
 		wishes = append(wishes, Wish{Limit: limit, Process: process})
 	}
 
 	for _, id := range slices.Sorted(maps.Keys(r.Settings)) {
 		s := r.Settings[id]
-		if !CanLower(snap, s.AcceptsPermanent) {
-			continue
-		}
-
 		process, until := r.findFollower(id), now.Add(TTL)
 
 		switch {
@@ -195,7 +187,7 @@ func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 			}
 		}
 
-		if !hasTTL || !process.Speed.isActive(now) {
+		if !process.Speed.isActive(now) {
 			continue
 		}
 

@@ -14,10 +14,11 @@ import (
 // and 7, zone b has 2, 5 and 8, and zone c has 3, 6 and 9. Store 10 is TiFlash. All limits are 15.
 func newZonedCluster() *Cluster {
 	snap := &cluster.Snapshot{
-		ReadAt:   time.Now(),
-		Limits:   make(cluster.StoreLimits),
-		Schedule: &cluster.ScheduleConfig{LowSpaceRatio: 0.8},
-		Rules:    []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3, LocationLabels: []string{"zone", "host"}}},
+		ReadAt:    time.Now(),
+		PDVersion: "v8.5.7",
+		Limits:    make(cluster.StoreLimits),
+		Schedule:  &cluster.ScheduleConfig{LowSpaceRatio: 0.8},
+		Rules:     []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3, LocationLabels: []string{"zone", "host"}}},
 	}
 
 	for id := cluster.StoreID(1); id <= 10; id++ {
@@ -69,6 +70,7 @@ func TestDesired(t *testing.T) {
 		dropped   = func(c *Cluster) { c.Stores = c.Stores[4:] }
 		drained   = func(c *Cluster) { withOffline(7)(c); c.Store(7).RegionCount = 0 }
 		noZones   = func(c *Cluster) { withOffline(2)(c); c.Rules[0].LocationLabels = nil }
+		noTTL     = func(c *Cluster) { c.PDVersion = "v26.3.0" }
 		healthy   = func(*Cluster) {}
 
 		configured = func(rate float64) func(*Cluster) {
@@ -83,6 +85,8 @@ func TestDesired(t *testing.T) {
 		state        func(*Cluster)
 		wishes, want wishes
 	}{
+		{name: "a PD without TTLs gets no limit", state: noTTL, wishes: wishes{pause, cordon, speed}, want: nil},
+
 		{name: "a repair overrides a pause", state: repair, wishes: wishes{pause}, want: nil},
 		{name: "a repair overrides a pause without a process", state: repair, wishes: wishes{pauseWithoutProcess}, want: nil},
 		{name: "a repair overrides a window", state: repair, wishes: wishes{window}, want: nil},

@@ -36,39 +36,19 @@ func (c *Controller) diff(s *State, maySet bool) difference {
 		have := s.findInForce(want.Key)
 
 		switch {
-		case have != nil && c.mustLiftFirst(have.Limit, want):
+		case have != nil && have.IsLowered() && !want.IsLowered():
+			// Only lifting a cordon refreshes its token bucket, without which a raised limit has no effect.
 			d.toLift = append(d.toLift, *s.findWritten(want.Key))
 		case maySet && c.canSet(s, want) && s.needsWrite(have, want):
-			d.toSet = append(d.toSet, s.newEntry(have, want))
+			d.toSet = append(d.toSet, newEntry(have, want))
 		}
 	}
 
 	return d
 }
 
-// mustLiftFirst reports whether the limit in PD has to be lifted instead of being overwritten with the desired limit.
-func (c *Controller) mustLiftFirst(have, want Limit) bool {
-	// Only lifting a cordon refreshes its token bucket, without which a raised limit has no effect.
-	if have.IsLowered() && !want.IsLowered() {
-		return true
-	}
-
-	// A pause ends even if this process may not write the window or the rate that follows it.
-	return have.Cause == Paused && c.isLeftToOwner(want)
-}
-
-// isLeftToOwner reports whether a limit is permanent, and may be set only by another process, which has requested it.
-// That process may have been killed: it appears alive until its lease ends, but would never lift the limit.
-func (c *Controller) isLeftToOwner(l Limit) bool {
-	return l.IsPermanent() && l.Cause != Paused && !c.own.followsOrCordons(l.Store)
-}
-
 // canSet reports whether this process is allowed to set a desired limit.
 func (c *Controller) canSet(s *State, l Limit) bool {
-	if c.isLeftToOwner(l) {
-		return false
-	}
-
 	if l.IsLowered() {
 		return true
 	}
@@ -93,14 +73,10 @@ func (c *Controller) isRecordOutdated(s *State) bool {
 }
 
 // newEntry returns the undo record for replacing have, which may be nil, with want.
-func (s *State) newEntry(have *Written, want Limit) Written {
+func newEntry(have *Written, want Limit) Written {
 	w := Written{Limit: want, Unconfirmed: true}
 	if have != nil {
 		w.Replaces = have.Rate
-	}
-
-	if want.IsPermanent() {
-		w.Original = s.cluster.configuredRate(want.Key)
 	}
 
 	return w

@@ -9,7 +9,7 @@
 // configured limit.
 //
 // PD applies the same limits to the repair of Regions (ExceedStoreLimit in operator_controller.go, 8.5.7), so every
-// lowered limit yields to a repair, and has a TTL where PD supports that.
+// lowered limit yields to a repair, and has a TTL. On a PD whose limits cannot expire, every wish is overridden.
 //
 // # The protocol between processes
 //
@@ -52,12 +52,12 @@
 // Each field of [Written] resolves one race between the processes A and B:
 //
 //   - A is killed after step 2, or loses the response in step 3. PD can have the new rate, the earlier rate (Replaces)
-//     or neither, so B compares both rates with PD. If an Unconfirmed limit has a TTL, B lifts it even if PD does not
+//     or neither, so B compares both rates with PD. B lifts an Unconfirmed limit even if PD does not
 //     show it, because A's request can still arrive.
 //   - A lifts a limit while B sets an equal one. The Nonce differs, so A keeps B's entry in step 2. If the entry that A
 //     has read is already B's, and A deletes it before B's step 3, B adds the entry again in step 4.
-//   - A and B both set a limit on a PD without TTLs. The later process could save the other's rate as Original. Step 2
-//     therefore skips a limit whose entry has changed since the read (hasChangedSince).
+//   - A and B both set a limit. The later process would not know the other's rate for Replaces. Step 2 therefore skips
+//     a limit whose entry has changed since the read (hasChangedSince).
 //
 // Four more rules limit the damage of a failure:
 //
@@ -65,14 +65,12 @@
 //     lists the store in Record.Starting first, which lifts its limits and makes every process skip it in step 2.
 //     It does nothing if the record has neither a process nor a limit.
 //   - A process that cannot read the whole state lifts limits, but sets and renews none, so they expire.
-//   - A process raises a limit only for a wish that it has in its own memory. The same rule applies to setting a limit
-//     without a TTL, except for a pause.
+//   - A process raises a limit only for a wish that it has in its own memory.
 //   - The limits of a record that is damaged, or from a newer ebb, stay until a repair is needed or a process has to
 //     replace the record. That process then lifts every lowered limit with a TTL, also one of another tool (invalid.go).
 //
 // Two gaps remain, in which PD has a limit without an entry: A deletes B's entry as above, and B is killed between
-// steps 3 and 4; or the record becomes invalid during a round. The limit lasts until its TTL ends; on a PD
-// without TTLs, that is part of [RiskPermanent].
+// steps 3 and 4; or the record becomes invalid during a round. The limit lasts until its TTL ends.
 //
 // TestProcessesAgree and TestNoLimitWithoutUndoRecord test these interleavings, and TestSequences in package simulation
 // runs several processes with kills.

@@ -170,9 +170,6 @@ func (p *process) tune(rate float64) *process {
 // setSettings replaces the settings of store 1.
 func (p *process) setSettings(settings limits.Settings) {
 	p.w.Helper()
-
-	settings.AcceptsPermanent = true
-
 	p.w.must(p.Edit(p.w.Context(), func(r *limits.Record) {
 		r.Edit([]cluster.StoreID{1}, func(s *limits.Settings) { *s = settings })
 	}))

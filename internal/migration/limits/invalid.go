@@ -57,7 +57,7 @@ func (c *Controller) liftInvalidForRepair(ctx context.Context) error {
 }
 
 // liftUnrecorded lifts every limit with a TTL that is below the configured one. Without the record, those of ebb cannot
-// be distinguished from those of other tools, and a limit without a TTL cannot be found at all.
+// be distinguished from those of other tools.
 func (c *Controller) liftUnrecorded(ctx context.Context, snap *cluster.Snapshot) error {
 	temporary, err := c.config.PD.TemporaryStoreLimits(ctx)
 	if err != nil {

@@ -47,12 +47,9 @@ type Limit struct {
 	// Rate is in peers a minute.
 	Rate  float64 `json:"rate"`
 	Cause Cause   `json:"cause"`
-	// Until is when PD drops the limit, on PD's clock. It is zero on a PD without TTLs.
-	Until time.Time `json:"until,omitzero"`
+	// Until is when PD drops the limit, on PD's clock.
+	Until time.Time `json:"until"`
 }
-
-// IsPermanent reports whether the limit has no TTL.
-func (l Limit) IsPermanent() bool { return l.Until.IsZero() }
 
 // IsLowered reports whether the limit slows PD down.
 func (l Limit) IsLowered() bool { return l.Cause != Tuned }
@@ -60,17 +57,17 @@ func (l Limit) IsLowered() bool { return l.Cause != Tuned }
 // stopsMigration reports whether the limit lets no Region leave a leaving store.
 func (l Limit) stopsMigration() bool { return l.Cause == Paused || l.Cause == WindowClosed }
 
-// RiskPermanent names the risk of lowering a limit on a PD without TTLs.
-const RiskPermanent = "permanent-limit"
-
 // ErrNoTTL is returned by [CheckSupported] for a PD on which a lowered limit stays until it is restored.
-var ErrNoTTL = errors.New("store limits cannot expire in this PD version: if ebb is killed, a lowered limit remains and can block repairs")
+var ErrNoTTL = errors.New("store limits cannot expire in this PD version, so ebb lowers none")
 
-// CheckSupported returns an error if ebb cannot lower a limit with a TTL. Only [ErrNoTTL] can be overridden.
+// CheckSupported returns an error if ebb cannot lower a limit with a TTL. ebb never lowers one without a TTL: after
+// a crash, that limit would block repairs for good.
 func CheckSupported(snap *cluster.Snapshot) error {
 	switch {
 	case isVersion2(snap):
 		return errors.New("with store-limit-version v2, PD has no store limits that ebb can lower")
+	case snap.Unread[cluster.FieldPDVersion] != nil:
+		return errors.New("ebb could not read PD's version, which determines whether store limits can expire")
 	case !cluster.ParseRelease(snap.PDVersion).HasLimitTTL():
 		return ErrNoTTL
 	}
@@ -81,16 +78,6 @@ func CheckSupported(snap *cluster.Snapshot) error {
 // isVersion2 reports whether PD runs with store-limit-version v2, in which it neither lists nor applies limits.
 func isVersion2(snap *cluster.Snapshot) bool {
 	return snap.Schedule != nil && snap.Schedule.StoreLimitVersion == "v2"
-}
-
-// CanLower reports whether ebb may lower limits. acceptsPermanent is set if the user has accepted [RiskPermanent].
-func CanLower(snap *cluster.Snapshot, acceptsPermanent bool) bool {
-	err := CheckSupported(snap)
-	if errors.Is(err, ErrNoTTL) {
-		return acceptsPermanent
-	}
-
-	return err == nil
 }
 
 // firstError returns the first error that is not nil. This package continues after most errors, so that a failed

@@ -44,8 +44,6 @@ type Settings struct {
 	// WindowActor and RateActor are who has last changed each of the two, as user@host.
 	WindowActor string `json:"window_actor,omitempty"`
 	RateActor   string `json:"rate_actor,omitempty"`
-	// AcceptsPermanent is set if the user has accepted [RiskPermanent].
-	AcceptsPermanent bool `json:"accepts_permanent,omitempty"`
 }
 
 // MinRate is the lowest rate limit. A slower scale-in could not be distinguished from a stalled one.
@@ -89,11 +87,6 @@ func (r *Record) Withdraw(ids []cluster.StoreID) {
 	}
 }
 
-// followsOrCordons reports whether the process runs the scale-in of a store, or cordons the store.
-func (r ProcessWishes) followsOrCordons(id cluster.StoreID) bool {
-	return slices.Contains(r.Stores, id) || slices.Contains(r.Cordoned, id)
-}
-
 // Speed is the wish to raise store limits. Only one process at a time has it.
 type Speed struct {
 	// ID identifies the process.
@@ -119,8 +112,6 @@ func (s *Speed) isActive(now time.Time) bool { return s != nil && !s.Restoring &
 // Written is the undo record of one limit.
 type Written struct {
 	Limit
-	// Original is the rate to restore on a PD without TTLs.
-	Original float64 `json:"original,omitempty"`
 	// Replaces is the rate of an earlier limit of ebb, which PD may still have while this one is Unconfirmed.
 	Replaces float64 `json:"replaces,omitempty"`
 	// Unconfirmed is set until PD has accepted the limit.
@@ -168,28 +159,11 @@ func (s *Speed) hasNegativeValue() bool {
 	return s.Speed < 0
 }
 
-// isValid reports whether ebb could have written the entry. Lifting a forged entry could raise a configured limit.
+// isValid reports whether ebb could have written the entry.
 func (w Written) isValid() bool {
 	isKnownType := w.Type == cluster.AddPeer || w.Type == cluster.RemovePeer
-	if !isKnownType || w.Rate <= 0 || !slices.Contains(causes, w.Cause) {
-		return false
-	}
-
-	if !w.IsPermanent() {
-		return true
-	}
-
-	// ebb never raises a limit without a TTL, and always saves the rate to restore.
-	if w.Cause == Tuned || w.Original <= 0 {
-		return false
-	}
-
-	// Only a cordon lowers an add-peer limit.
-	return w.Type == cluster.RemovePeer || w.isWithinCordonRate()
+	return isKnownType && w.Rate > 0 && slices.Contains(causes, w.Cause) && !w.Until.IsZero()
 }
-
-// isWithinCordonRate reports whether both rates that PD may have for the entry are as low as the rate of a cordon.
-func (w Written) isWithinCordonRate() bool { return max(w.Rate, w.Replaces) <= highCordonRate }
 
 // ReadRecord returns the record without the wishes that have expired. It is empty after an error.
 func ReadRecord(ctx context.Context, keys state.Keys, now time.Time) (*Record, error) {

@@ -39,11 +39,6 @@ func (c *Controller) refreshBuckets(ctx context.Context, s *State, lifted []Writ
 
 	refreshesOnPermanentWrite := release.Since("8.5.6") && release.Major != 9 && !c.config.HasSchedulingService(ctx)
 	if refreshesOnPermanentWrite {
-		// Lifting a permanent limit was already a permanent write.
-		if stale[0].IsPermanent() {
-			return nil
-		}
-
 		return c.rewriteConfigured(ctx, stale)
 	}
 
@@ -81,10 +76,14 @@ func (c *Controller) rewriteConfigured(ctx context.Context, stale []Written) err
 			return nil
 		}
 
-		return c.set(ctx, Limit{Key: w.Key, Rate: rate}, 0)
+		return c.config.PD.SetStoreLimit(ctx, w.Store, w.Type, rate)
 	})
 
-	return firstError(errs...)
+	if err := firstError(errs...); err != nil {
+		return fmt.Errorf("make PD apply the restored limits: %w", err)
+	}
+
+	return nil
 }
 
 // transferLeaders involves each of the stale stores in a leader transfer, which is the only operator that copies no

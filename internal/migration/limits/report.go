@@ -33,9 +33,6 @@ func (s *State) OwnLimits() (all []movement.OwnLimit) {
 			IsBlocking: status.Effect == Blocking,
 			IsLeftOver: status.Effect == LeftOver,
 			Reason:     status.Reason,
-			IsPermanent: slices.ContainsFunc(s.inForce, func(w Written) bool {
-				return w.IsPermanent() && slices.Contains(status.Stores, w.Store)
-			}),
 		})
 	}
 
@@ -141,11 +138,8 @@ func (s *State) ListStores(snap *cluster.Snapshot, temporary cluster.StoreLimits
 		return nil
 	}
 
-	configured := *snap
-	configured.Limits = s.ConfiguredLimits(snap.Limits)
-
 	effective := func(k Key) EffectiveLimit {
-		rate := Cluster{Snapshot: &configured}.configuredRate(k)
+		rate := Cluster{Snapshot: snap}.configuredRate(k)
 		if w := s.findInForce(k); w != nil {
 			return EffectiveLimit{Rate: w.Rate, Configured: rate, Cause: w.Cause, Actor: s.findActor(w.Limit)}
 		}

@@ -61,11 +61,7 @@ func (s *State) StatusOf(id cluster.StoreID) (Status, bool) {
 
 // DescribeExpiry returns when PD drops the limit that stops a store, to follow the word "until".
 func (s *State) DescribeExpiry(id cluster.StoreID) string {
-	if w := s.findInForce(Key{id, cluster.RemovePeer}); w != nil && !w.IsPermanent() {
-		return FormatTime(w.Until, s.Now)
-	}
-
-	return "you run ebb resume"
+	return FormatTime(valueOrZero(s.findInForce(Key{id, cluster.RemovePeer})).Until, s.Now)
 }
 
 // IsFollowed reports whether a running process applies the settings of a store.

@@ -2,7 +2,6 @@ package limits
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -70,10 +69,7 @@ func observe(ctx context.Context, pd PD, keys state.Keys, record *Record, snap *
 	s := &State{Record: *record, Now: pd.Now()}
 	s.Err = s.separateDeadProcesses(ctx, keys, self)
 	s.inForce = s.readInForce(ctx, pd, snap)
-
-	configured := *snap
-	configured.Limits = s.ConfiguredLimits(snap.Limits)
-	s.cluster = Cluster{Snapshot: &configured, Starting: slices.Collect(maps.Keys(s.Starting))}
+	s.cluster = Cluster{Snapshot: snap, Starting: slices.Collect(maps.Keys(s.Starting))}
 
 	return s
 }
@@ -100,32 +96,22 @@ func (s *State) separateDeadProcesses(ctx context.Context, keys state.Keys, self
 
 // readInForce returns the entries of s.Written whose limits PD has. If PD's limits cannot be read, it relies on the entries.
 func (s *State) readInForce(ctx context.Context, pd PD, snap *cluster.Snapshot) (inForce []Written) {
-	actual, isKnown := snap.Limits, snap.Limits != nil
-	lacksTTL := errors.Is(CheckSupported(snap), ErrNoTTL)
-
-	if !lacksTTL && len(s.Written) > 0 {
-		temporary, err := pd.TemporaryStoreLimits(ctx)
-		actual, isKnown = temporary, err == nil
+	// PD 26.3 has no temporary limits, but etcd can still have those of an earlier version. A PD of an unknown version may
+	// apply them, so they have to be lifted.
+	if len(s.Written) == 0 || cluster.ParseRelease(snap.PDVersion).Reached(26, 3) == cluster.Yes {
+		return nil
 	}
 
+	actual, err := pd.TemporaryStoreLimits(ctx)
+
 	for _, w := range s.Written {
-		store := snap.Store(w.Store)
-
-		// ebb writes a permanent limit if, and only if, PD has no TTLs.
-		suitsPD := w.IsPermanent() == lacksTTL
-		if store.Gone() || !suitsPD {
+		if snap.Store(w.Store).Gone() {
 			continue
-		}
-
-		// ebb lowers a limit to a rate above that of a cordon only on a leaving store. On another store, such an entry
-		// could be forged to match the configured limit, so its Original is trusted only up to PD's default.
-		if !store.Leaving() && !w.isWithinCordonRate() {
-			w.Original = min(w.Original, snap.DefaultLimit(store.Engine()).Rate(w.Type))
 		}
 
 		// PD's rate counts even after w.Until, because a PD election renews every TTL.
 		rate := actual[w.Store].Rate(w.Type)
-		if !isKnown {
+		if err != nil {
 			rate = w.presumedRate(s.Now)
 		}
 
@@ -140,7 +126,7 @@ func (s *State) readInForce(ctx context.Context, pd PD, snap *cluster.Snapshot) 
 
 // presumedRate returns the last rate that PD is known to have accepted, or 0 if there is none or it has expired.
 func (w Written) presumedRate(now time.Time) float64 {
-	if !w.IsPermanent() && !w.Until.After(now) {
+	if !w.Until.After(now) {
 		return 0
 	}
 
@@ -222,19 +208,6 @@ func (s *State) IsSpeedInForce() bool {
 	return len(desired) == len(inForce)
 }
 
-// ConfiguredLimits returns a copy of PD's limits, with the original rate in place of each permanent limit of ebb.
-func (s *State) ConfiguredLimits(limits cluster.StoreLimits) cluster.StoreLimits {
-	limits = maps.Clone(limits)
-
-	for _, w := range s.inForce {
-		if _, ok := limits[w.Store]; ok && w.IsPermanent() {
-			setRate(limits, w.Key, max(w.Original, w.Rate)) // restoring never lowers a limit
-		}
-	}
-
-	return limits
-}
-
 // EffectiveLimits returns a copy of PD's limits with the speed, the rate limits and the cordons applied.
 //
 // A paused store gets the limit that applies after the pause, so that a forecast measures the remaining work. A cordoned
@@ -244,7 +217,7 @@ func (s *State) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits 
 		return nil
 	}
 
-	limits = s.ConfiguredLimits(limits)
+	limits = maps.Clone(limits)
 
 	for _, w := range s.inForce {
 		if _, ok := limits[w.Store]; !ok {
@@ -297,7 +270,7 @@ type Status struct {
 	Stores []cluster.StoreID `json:"stores"`
 	// Effect is in-force, overridden, not-applied, blocking, left-over or unknown.
 	Effect Effect `json:"effect"`
-	// YieldsTo is repair, low-space, scale-in or no-process if the limit is overridden or blocking.
+	// YieldsTo is repair, low-space, scale-in, no-process or unsupported if the limit is overridden or blocking.
 	YieldsTo Priority `json:"yields_to,omitempty"`
 	// Reason explains each effect other than in-force.
 	Reason string `json:"reason,omitempty"`

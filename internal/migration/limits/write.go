@@ -57,8 +57,8 @@ func (c *Controller) restoreLimits(ctx context.Context, s *State, entries []Writ
 // limits to set. It returns the entries that it has added. Only those may be applied.
 func (c *Controller) recordLimits(ctx context.Context, s *State, lifted, toSet []Written) (recorded []Written, err error) {
 	err = updateRecord(ctx, c.config.Keys, s.Now, func(r *Record) {
-		// A limit that another process has changed since the read waits for the next round. On a PD without TTLs,
-		// its Original could be the rate of that process.
+		// A limit that another process has changed since the read waits for the next round. Its Replaces would
+		// not be the rate that PD has.
 		recorded = lists.Without(toSet, func(w Written) bool { return r.hasChangedSince(&s.Record, w.Key) })
 
 		c.mergeOwnWishes(r, s.dead, s.Now)
@@ -115,10 +115,9 @@ func (r *Record) hasChangedSince(old *Record, k Key) bool {
 func (c *Controller) lift(ctx context.Context, s *State, w Written) error {
 	store := s.cluster.Store(w.Store)
 
-	// A write with an unknown outcome can still arrive, and overwriting a limit with a TTL does no harm.
-	mayStillArrive := w.Unconfirmed && w.Until.After(s.Now)
-	isUnverifiable := w.IsPermanent() && s.cluster.Limits == nil
-	mayBeInForce := s.findInForce(w.Key) != nil || mayStillArrive || isUnverifiable
+	// A write with an unknown outcome can still arrive, and overwriting it with the configured rate does no harm.
+	mayStillArrive := w.Unconfirmed && w.Until.After(s.Now) && CheckSupported(s.cluster.Snapshot) == nil
+	mayBeInForce := s.findInForce(w.Key) != nil || mayStillArrive
 
 	if store.Gone() || !mayBeInForce {
 		return nil
@@ -133,16 +132,9 @@ func (c *Controller) lift(ctx context.Context, s *State, w Written) error {
 	return c.set(ctx, w.Limit, liftTTL)
 }
 
-// set writes one limit to PD. It ignores ttl for a permanent limit.
+// set writes one limit with a TTL to PD.
 func (c *Controller) set(ctx context.Context, l Limit, ttl time.Duration) error {
-	var err error
-	if l.IsPermanent() {
-		err = c.config.PD.SetStoreLimit(ctx, l.Store, l.Type, l.Rate)
-	} else {
-		err = c.config.PD.SetStoreLimitTTL(ctx, l.Store, l.Type, l.Rate, ttl)
-	}
-
-	if err != nil {
+	if err := c.config.PD.SetStoreLimitTTL(ctx, l.Store, l.Type, l.Rate, ttl); err != nil {
 		return fmt.Errorf("set the %s limit of store %d: %w", l.Type, l.Store, err)
 	}
 

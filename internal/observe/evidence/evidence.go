@@ -31,7 +31,7 @@ func Collect(
 		own = sess.Limits(ctx, snap)
 		kept := own.Without(ignored)
 
-		return kept.EffectiveLimits(own.ConfiguredLimits(snap.Limits)), kept.OwnLimits(), own.Err
+		return kept.EffectiveLimits(snap.Limits), kept.OwnLimits(), own.Err
 	}
 
 	if begun := cluster.LeavingStores(snap); len(begun) > 0 {

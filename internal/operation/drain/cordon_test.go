@@ -23,7 +23,6 @@ func TestNeedsCordon(t *testing.T) {
 	drained := reconcile.Store{ID: 4, Phase: job.Tombstone}
 
 	targets := job.Spec{To: ids{9}}
-	accepted := job.Spec{AcceptedRisks: []string{limits.RiskPermanent}}
 	s := Throttler{record: &limits.Record{Settings: map[cluster.StoreID]limits.Settings{2: {Pause: new(limits.Pause)}}}}
 
 	for _, test := range []struct {
@@ -42,7 +41,6 @@ func TestNeedsCordon(t *testing.T) {
 		{"target stores during the migration", targets, stores{leaving}, withTTL, true},
 		{"target stores after the migration", targets, stores{drained}, withTTL, false},
 		{"the limit would not expire", job.Spec{}, stores{leaving, queued}, withoutTTL, false},
-		{"that risk is accepted", accepted, stores{leaving, queued}, withoutTTL, true},
 	} {
 		snap := clustertest.Snapshot()
 		snap.PDVersion = test.pdVersion

@@ -138,10 +138,7 @@ func (t *Throttler) needsCordon(spec job.Spec, snap *cluster.Snapshot, all, unfi
 	// With target stores, the cordon has to be in force before the first Region leaves.
 	startsWithTargets := len(spec.To) > 0 && slices.ContainsFunc(queued, t.MayStart)
 
-	switch {
-	case !wantsCordon, isDrained:
-		return false
-	case !limits.CanLower(snap, slices.Contains(spec.AcceptedRisks, limits.RiskPermanent)):
+	if !wantsCordon || isDrained || limits.CheckSupported(snap) != nil {
 		return false
 	}
 

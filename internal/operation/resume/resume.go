@@ -234,7 +234,7 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*se
 		return (opts.JobID == "" || j.ID == opts.JobID) && (len(opts.Names) == 0 || hasNode)
 	})
 
-	var expired []cluster.StoreID // a PD without TTLs keeps the limit of such a pause
+	var expired []cluster.StoreID // a PD election restarts the TTL, so the limit can outlast the pause
 
 	for _, status := range s.own.Statuses() {
 		if status.Cause == limits.Paused && status.Effect == limits.LeftOver {

@@ -22,7 +22,6 @@ import (
 	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
-	"ebb/internal/session"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -87,7 +86,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		requireCanLower(offline.Plan, p.Session.Snap)
 	}
 
-	if o.lowersLimits() && offline.Plan.Err() == nil {
+	if (o.Schedule.IsRestrictive() || len(o.targets(p.Session.Snap)) > 0) && offline.Plan.Err() == nil {
 		offline.Plan.Findings = append(offline.Plan.Findings, throttle.WarnIfSuspended(ctx, p.Session)...)
 	}
 
@@ -355,22 +354,17 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	// The forecast ignores the current rate limits. addSchedule corrects it for those that apply after the command.
 	ignored := throttle.Schedule{SetRate: true, SetWindow: o.Schedule.SetWindow}.ListReplaced(slices.Concat(opts.Stores, o.others))
 
-	ev, err := evidence.Collect(ctx, sess, withTargets(sess.Snap, opts.Stores, o.To), opts, ignored...)
+	ev, err := evidence.Collect(ctx, sess, withTargets(sess.Snap, opts.Stores, o.targets(sess.Snap)), opts, ignored...)
 	if err != nil {
 		return nil, err
 	}
 
 	extra := probe.NoteMachineNeeds(ctx, sess, p.Stores.Nodes())
-	if o.lowersLimits() || slices.Contains(req.Risks, limits.RiskPermanent) {
+	if o.Schedule.IsRestrictive() {
 		extra = append(extra, throttle.CheckCanLower(sess.Snap))
 	}
 
-	snap, err := withConfiguredLimits(ctx, sess)
-	if err != nil {
-		return nil, err
-	}
-
-	builder := buildOfflinePlan(snap, diagnose.Run(ev), req, extra...)
+	builder := buildOfflinePlan(sess.Snap, diagnose.Run(ev), req, extra...)
 	plan := builder.Plan
 	prepareLimitsFirst(plan, p.LimitController())
 
@@ -379,7 +373,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		return f.Name == diagnose.OwnLimitName && f.Variant == diagnose.UnwantedLimit
 	})
 
-	directToTargets(plan, o.To)
+	directToTargets(plan, o.targets(sess.Snap))
 	drain.PlanSpeed(sess, plan, plan.Forecast, o.Speed, o.removesDeadStores())
 
 	if o.Speed != job.DefaultSpeed {
@@ -390,19 +384,6 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	}
 
 	return builder, nil
-}
-
-// withConfiguredLimits returns the snapshot of a session without the limits that ebb has lowered. A PD without TTLs
-// reports them, and they must not enter an undo record.
-func withConfiguredLimits(ctx context.Context, sess *session.Session) (*cluster.Snapshot, error) {
-	if !errors.Is(limits.CheckSupported(sess.Snap), limits.ErrNoTTL) {
-		return sess.Snap, nil
-	}
-
-	own, snap := sess.Limits(ctx, sess.Snap), *sess.Snap
-	snap.Limits = own.ConfiguredLimits(snap.Limits)
-
-	return &snap, own.Err
 }
 
 // prepareLimitsFirst makes each step that takes a store offline first end the temporary limits of that store,

@@ -15,6 +15,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
 	"ebb/internal/migration/window"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/operation/drain"
@@ -150,7 +151,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		warnOfReplacedSchedule(ctx, sess, opts.Schedule, request.Nodes)
 	}
 
-	if to := previous.Spec.To; len(to) > 0 && len(opts.To) == 0 {
+	if to := previous.Spec.To; len(to) > 0 && len(opts.To) == 0 && limits.CheckSupported(sess.Snap) == nil {
 		sess.Env.Warnf("an earlier run migrated the Regions to %s, but this run lets PD choose; to keep those targets, add %v",
 			cluster.StoresText(to), advice.To(to...))
 	}

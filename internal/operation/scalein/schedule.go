@@ -47,6 +47,15 @@ func isThrottled(ctx context.Context, sess *session.Session, nodes []topology.No
 	})
 }
 
+// targets returns the target stores that a cordon can enforce. A resumed job has none if PD was upgraded meanwhile.
+func (o *operation) targets(snap *cluster.Snapshot) []cluster.StoreID {
+	if limits.CheckSupported(snap) != nil {
+		return nil
+	}
+
+	return o.To
+}
+
 // findTargets resolves the names of the stores that are to receive the Regions of the leaving nodes.
 func findTargets(sess *session.Session, names []string, leaving []topology.Node) ([]cluster.StoreID, error) {
 	if len(names) == 0 {
@@ -99,10 +108,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	scheduled := slices.Concat(leaving.IDs(), o.others)
 	edit := func(r *limits.Record) {
 		r.Edit(leaving.Where(isNew).IDs(), func(s *limits.Settings) { *s = limits.Settings{Pause: s.Pause} })
-		r.Edit(scheduled, func(s *limits.Settings) {
-			o.Schedule.ApplyTo(s, sess.Env.Actor)
-			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(o.Risks, limits.RiskPermanent)
-		})
+		r.Edit(scheduled, func(s *limits.Settings) { o.Schedule.ApplyTo(s, sess.Env.Actor) })
 
 		if o.restoresSpeed {
 			r.RestoreSpeed()
@@ -321,7 +327,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 			limits.FormatTime(plan.FinishAt, now), humanize.FormatEstimate(work)))
 	}
 
-	add("", "repairs of Regions will have priority; "+throttle.DescribeCrash(sess, "the migration continues"))
+	add("", "repairs of Regions will have priority; if ebb is killed, the migration continues")
 
 	return facts
 }
@@ -346,9 +352,12 @@ func (o *operation) durationAtRate(plan *change.Plan, rate float64) time.Duratio
 }
 
 func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, leaving reconcile.Stores) (lines []string) {
-	canLower := limits.CheckSupported(sess.Snap) == nil || slices.Contains(o.Risks, limits.RiskPermanent)
+	unsupported := limits.CheckSupported(sess.Snap)
 
 	switch empty := emptyTargets(sess.Snap, plan); {
+	case len(o.To) > 0 && unsupported != nil:
+		lines = append(lines, fmt.Sprintf("chosen by PD, instead of %s: %v", cluster.StoresText(o.To), unsupported))
+
 	case len(o.To) > 0:
 		lines = append(lines, cluster.StoresText(o.To)+"; other stores only where a placement rule or a repair needs them")
 
@@ -365,19 +374,19 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 			lines = append(lines, "the target stores do not have space for all Regions, so other stores will also receive some")
 		}
 
-		return append(lines, "balancing of the other stores will be suspended; "+throttle.DescribeCrash(sess, "PD chooses the targets again"))
+		return append(lines, "balancing of the other stores will be suspended; if ebb is killed, PD chooses the targets again")
 
-	case len(empty) > 0 && canLower && o.request != nil && o.request.Resumed == nil: // only ebb scale-in has the flag
+	case len(empty) > 0 && unsupported == nil && o.request != nil && o.request.Resumed == nil: // only ebb scale-in has the flag
 		lines = append(lines, fmt.Sprintf("%s %s almost empty; to copy each replica only once, add %v",
 			cluster.StoresText(empty), humanize.PluralWord(len(empty), "is", "are"), advice.To(empty...)))
 	}
 
 	switch {
 	case !o.OneByOne || len(leaving) < 2:
-	case canLower:
+	case unsupported == nil:
 		lines = append(lines, "queued stores will not receive Regions while ebb is running")
 	default:
-		lines = append(lines, "queued stores can receive Regions: "+limits.CheckSupported(sess.Snap).Error())
+		lines = append(lines, "queued stores can receive Regions: "+unsupported.Error())
 	}
 
 	return lines

@@ -75,7 +75,7 @@ func SlowDown(ctx context.Context, r *reconcile.Reconciler, opts throttle.TuneOp
 	}
 
 	o := &operation{
-		Options:       Options{Names: opts.Names, Schedule: opts.Schedule, Risks: opts.Risks, Runtime: runtime},
+		Options:       Options{Names: opts.Names, Schedule: opts.Schedule, Runtime: runtime},
 		name:          throttle.FollowerPrefix + flag,
 		restoresSpeed: opts.RestoresSpeed,
 	}

@@ -3,7 +3,10 @@ package throttle
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"ebb/internal/analysis/advice"
@@ -11,7 +14,6 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/migration/limits"
 	"ebb/internal/plan/change"
-	"ebb/internal/plan/preflight"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -26,7 +28,6 @@ type PauseOptions struct {
 	Until  time.Time
 	For    time.Duration
 	Reason string
-	Risks  []string
 }
 
 // Pause stops the migration of stores until a time, and keeps queued stores from starting. It refuses while
@@ -37,10 +38,17 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 		pause := &limits.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: cmp.Or(opts.Until, sess.Now().Add(opts.For)).UTC()}
 		until := limits.FormatTime(pause.Until, sess.Now())
 
-		plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), checkNoRepair(ctx, sess), checkPauseFollowed(ctx, p, until)}
-		plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, pause)...)
-		plan.Findings = append(plan.Findings, NoteSmallRegions(ctx, sess, p.Stores.Except(reconcile.Store.IsUp).IDs(), false)...)
-		plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, opts.Risks)...)
+		leaving := p.Stores.Except(reconcile.Store.IsUp).IDs()
+
+		noRepair := checkNoRepair(ctx, sess)
+		plan.Findings = []finding.Finding{checkCanPause(sess, leaving, noRepair), noRepair}
+
+		if plan.Err() == nil {
+			plan.Findings = append(plan.Findings, checkPauseFollowed(ctx, p, until))
+			plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, pause)...)
+			plan.Findings = append(plan.Findings, NoteSmallRegions(ctx, sess, leaving, false)...)
+		}
+
 		plan.View.Title = "pause the scale-in of " + cluster.StoresText(ids)
 
 		plan.Add(change.Step{
@@ -48,7 +56,7 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 			Text: fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
 			Undo: advice.Resume.On(sess.ClusterArgs, ids...).Advice(),
 			Do: func(ctx context.Context) (string, error) {
-				return "", p.LimitController().Edit(ctx, editSettings(ids, opts.Risks, func(s *limits.Settings) { s.Pause = pause }))
+				return "", p.LimitController().Edit(ctx, editSettings(ids, func(s *limits.Settings) { s.Pause = pause }))
 			},
 		})
 
@@ -58,6 +66,52 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 
 		return reconcile.NewConfirmation(plan, "Pause the scale-in?")
 	})
+}
+
+// checkCanPause checks that PD can lower a store limit for a limited time. noRepair is the result of checkNoRepair.
+func checkCanPause(sess *session.Session, leaving []cluster.StoreID, noRepair finding.Finding) finding.Finding {
+	err := limits.CheckSupported(sess.Snap)
+	if err == nil {
+		return finding.Finding{Name: "limit-ttl", Result: finding.OK, Summary: "lowered store limits expire automatically"}
+	}
+
+	f := finding.Finding{Name: "limit-ttl", Result: finding.Problem, Summary: err.Error()}
+
+	switch {
+	case sess.Snap.Unread[cluster.FieldPDVersion] != nil, sess.Snap.Unread[cluster.FieldLimits] != nil && errors.Is(err, limits.ErrNoTTL):
+		f.Remediation = advice.Text("run the same command again")
+	case !errors.Is(err, limits.ErrNoTTL):
+		f.Remediation = advice.Text("set store-limit-version to v1, or let PD control the speed")
+	case noRepair.Result != finding.OK:
+		f.Remediation = advice.Text("lower no store limit while Regions may need repair")
+	default:
+		f.Remediation = adviseManualPause(sess, leaving)
+	}
+
+	return f
+}
+
+// adviseManualPause returns the pd-ctl commands that stop leaving stores, and those that restore their current limits.
+func adviseManualPause(sess *session.Session, leaving []cluster.StoreID) advice.Advice {
+	setLimit := func(id cluster.StoreID, rate float64) string {
+		return fmt.Sprintf("%s store limit %d %s remove-peer", sess.PDCtlCommand(sess.Snap.LeaderURL()), id, strconv.FormatFloat(rate, 'f', -1, 64))
+	}
+
+	var stop, undo []string
+
+	for _, id := range leaving {
+		// PD treats 0 as unlimited, but its API rejects 0.
+		if rate := cmp.Or(sess.Snap.LimitOf(sess.Snap.Store(id)).RemovePeer, cluster.LimitUnlimited); rate > limits.Stopped {
+			stop, undo = append(stop, setLimit(id, limits.Stopped)), append(undo, setLimit(id, rate))
+		}
+	}
+
+	if len(stop) == 0 {
+		return advice.Text("these stores are queued, or their limits stop them already; to keep a queued store Up, stop the ebb process of its job")
+	}
+
+	return advice.New("to stop the migration without ebb: %v; that limit never expires, and delays repairs until you undo it: %v",
+		advice.Run(strings.Join(stop, " && ")), advice.Run(strings.Join(undo, " && ")))
 }
 
 // warnOfShortenedPauses returns a warning for each pause of the stores that would end earlier with the new one.
@@ -104,12 +158,8 @@ func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 func checkPauseFollowed(ctx context.Context, p *reconcile.Pass, until string) finding.Finding {
 	unfollowed := FindUnfollowed(ctx, p.Session, p.Stores.Except(reconcile.Store.IsUp).IDs())
 	if len(unfollowed) == 0 {
-		summary := "the running ebb process will lift the pause if Regions need repair; " + DescribeCrash(p.Session, "the migration continues")
+		summary := "the running ebb process will lift the pause if Regions need repair; if ebb is killed, the migration continues"
 		return finding.Finding{Name: FollowedName, Result: finding.OK, Summary: summary}
-	}
-
-	if limits.CheckSupported(p.Session.Snap) != nil {
-		until = "you run ebb resume"
 	}
 
 	return finding.Finding{

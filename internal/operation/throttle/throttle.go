@@ -165,13 +165,8 @@ func FindActive(ctx context.Context, sess *session.Session, operation string, na
 }
 
 // editSettings returns an edit of the record that changes the settings of stores.
-func editSettings(ids []cluster.StoreID, risks []string, edit func(*limits.Settings)) func(*limits.Record) {
-	return func(r *limits.Record) {
-		r.Edit(ids, func(s *limits.Settings) {
-			edit(s)
-			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(risks, limits.RiskPermanent)
-		})
-	}
+func editSettings(ids []cluster.StoreID, edit func(*limits.Settings)) func(*limits.Record) {
+	return func(r *limits.Record) { r.Edit(ids, edit) }
 }
 
 // CheckCanLower checks that PD can lower a store limit for a limited time.
@@ -182,7 +177,7 @@ func CheckCanLower(snap *cluster.Snapshot) finding.Finding {
 	case err == nil:
 		f.Result, f.Summary = finding.OK, "lowered store limits expire automatically"
 	case errors.Is(err, limits.ErrNoTTL):
-		f.Summary, f.Risk = err.Error(), limits.RiskPermanent
+		f.Summary = err.Error()
 	default:
 		f.Summary, f.Remediation = err.Error(), advice.Text("set store-limit-version to v1, or let PD control the speed")
 	}
@@ -222,7 +217,7 @@ func WarnIfSuspended(ctx context.Context, sess *session.Session) []finding.Findi
 func CheckEnforced(ctx context.Context, sess *session.Session, ids []cluster.StoreID, schedule Schedule) finding.Finding {
 	unfollowed := FindUnfollowed(ctx, sess, ids)
 	if len(unfollowed) == 0 {
-		summary := "the running ebb process will apply the " + schedule.Name() + "; " + DescribeCrash(sess, "the migration continues")
+		summary := "the running ebb process will apply the " + schedule.Name() + "; if ebb is killed, the migration continues"
 		return finding.Finding{Name: FollowedName, Result: finding.OK, Summary: summary}
 	}
 
@@ -285,16 +280,6 @@ func hasRunningScaleIn(operations []state.Operation, id cluster.StoreID) bool {
 	})
 }
 
-// DescribeCrash describes the lowered limits after a crash of ebb. expired is the effect of their expiry.
-func DescribeCrash(sess *session.Session, expired string) string {
-	if limits.CheckSupported(sess.Snap) != nil {
-		return fmt.Sprintf("if ebb is killed, the limits remain until you run %v or %v",
-			advice.Resume.On(sess.ClusterArgs), advice.ResetLimits(sess.ClusterArgs))
-	}
-
-	return "if ebb is killed, " + expired
-}
-
 // NoteLimits reports whether limits that ebb has lowered are in force, and how to correct those that are wrong.
 func NoteLimits(sess *session.Session, statuses []limits.Status) {
 	for _, status := range statuses {
@@ -308,27 +293,5 @@ func NoteLimits(sess *session.Session, statuses []limits.Status) {
 		default:
 			sess.Env.Warnf("%s", status)
 		}
-	}
-}
-
-// WarnOfPermanentLimits reports the limits of ebb that have no TTL.
-func WarnOfPermanentLimits(sess *session.Session, own *limits.State) {
-	isPause := func(l limits.Limit) bool { return l.Cause == limits.Paused && own.Settings[l.Store].Pause != nil }
-	permanent := lists.Where(own.InForce(), limits.Limit.IsPermanent)
-
-	for _, group := range [][]limits.Limit{lists.Where(permanent, isPause), lists.Without(permanent, isPause)} {
-		if len(group) == 0 {
-			continue
-		}
-
-		ids := lists.AppendNew(nil, lists.Map(group, func(l limits.Limit) cluster.StoreID { return l.Store })...)
-
-		restore := advice.ResetLimits(sess.ClusterArgs)
-		if isPause(group[0]) {
-			restore = advice.Resume.On(sess.ClusterArgs, ids...)
-		}
-
-		sess.Env.Warnf("ebb lowered %s of %s, which PD does not restore automatically; to restore: %v",
-			humanize.PluralWord(len(ids), "a limit", "limits"), cluster.StoresText(ids), restore)
 	}
 }

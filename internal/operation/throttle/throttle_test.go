@@ -3,12 +3,10 @@ package throttle
 import (
 	"testing"
 
-	"ebb/internal/analysis/finding"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/window"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
-	"ebb/internal/testing/clustertest"
 	"ebb/pdclient/cluster"
 )
 
@@ -51,48 +49,6 @@ func TestIsRestrictive(t *testing.T) {
 	} {
 		if got := test.schedule.IsRestrictive(); got != test.want {
 			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
-		}
-	}
-}
-
-func TestPermanentLimitNeedsAcceptedRisk(t *testing.T) {
-	for _, test := range []struct {
-		name         string
-		edited       cluster.StoreID
-		risk         string
-		before, want bool
-	}{
-		{"accepted", 5, limits.RiskPermanent, false, true},
-		{"accepted earlier", 5, "", true, true},
-		{"another risk", 5, "network", false, false},
-		{"accepted for another store", 6, limits.RiskPermanent, false, false},
-	} {
-		record := &limits.Record{Settings: map[cluster.StoreID]limits.Settings{5: {AcceptsPermanent: test.before}}}
-		editSettings([]cluster.StoreID{test.edited}, []string{test.risk}, func(*limits.Settings) {})(record)
-
-		if got := record.Settings[5].AcceptsPermanent; got != test.want {
-			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
-		}
-	}
-}
-
-func TestCheckCanLower(t *testing.T) {
-	for _, test := range []struct {
-		name                    string
-		pdVersion, limitVersion string
-		want                    finding.Result
-		wantRisk                string
-	}{
-		{"limits expire", "v8.5.7", "v1", finding.OK, ""},
-		{"limits do not expire", "v26.3.0", "v1", finding.Problem, limits.RiskPermanent},
-		{"no limits to lower", "v8.5.7", "v2", finding.Problem, ""},
-	} {
-		snap := clustertest.Snapshot()
-		snap.PDVersion = test.pdVersion
-		snap.Schedule.StoreLimitVersion = test.limitVersion
-
-		if f := CheckCanLower(snap); f.Result != test.want || f.Risk != test.wantRisk {
-			t.Errorf("%s: got %s with risk %q, want %s with %q", test.name, f.Result, f.Risk, test.want, test.wantRisk)
 		}
 	}
 }

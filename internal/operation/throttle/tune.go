@@ -12,7 +12,6 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/tune"
 	"ebb/internal/plan/change"
-	"ebb/internal/plan/preflight"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -32,7 +31,6 @@ type TuneOptions struct {
 	// Resets also ends the windows and the rate limits, and restores the limits that a killed process has left. Schedule
 	// must then be zero.
 	Resets bool
-	Risks  []string
 }
 
 // Tune changes or ends the wishes for store limits, other than pauses and cordons. A running process applies the
@@ -114,10 +112,9 @@ func changeSchedule(ctx context.Context, r *reconcile.Reconciler, own *limits.St
 			plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), CheckEnforced(ctx, sess, ids, opts.Schedule)}
 			plan.Findings = append(plan.Findings, WarnIfSuspended(ctx, sess)...)
 			plan.Findings = append(plan.Findings, NoteSmallRegions(ctx, sess, ids, opts.Schedule.Rate > 0)...)
-			plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, opts.Risks)...)
 		}
 
-		edit := editSettings(ids, opts.Risks, func(s *limits.Settings) { opts.Schedule.ApplyTo(s, sess.Env.Actor) })
+		edit := editSettings(ids, func(s *limits.Settings) { opts.Schedule.ApplyTo(s, sess.Env.Actor) })
 
 		plan.View.Title = "change the " + opts.Schedule.Name() + " of " + cluster.StoresText(ids)
 		plan.Add(change.Step{
@@ -206,7 +203,7 @@ func addReset(ctx context.Context, r *reconcile.Reconciler, plan *change.Plan, o
 			Text: fmt.Sprintf("remove the %s of %s (was: %s)", name(ids[0]), cluster.StoresText(ids), describe(ids[0])),
 			Do: func(ctx context.Context) (string, error) {
 				r.Note("reset; was " + describe(ids[0]))
-				return "", r.LimitController().Edit(ctx, editSettings(ids, nil, remove))
+				return "", r.LimitController().Edit(ctx, editSettings(ids, remove))
 			},
 		})
 	}

@@ -289,10 +289,5 @@ func (c *testCase) parseCommand(action string) (line step, ok bool) {
 		line.args += " --interval 30s"
 	}
 
-	lowersLimits := slices.ContainsFunc([]string{"--to", "--rate", "--window", "--one-by-one"}, line.has) || line.command() == "pause"
-	if c.withoutTTL && lowersLimits {
-		line.args += " --accept-risk permanent-limit"
-	}
-
 	return line, ok
 }

@@ -76,6 +76,12 @@ func inSequence(commands ...impostor) *testCase {
 	return c
 }
 
+// withoutTTL returns the case on a PD whose store limits cannot expire.
+func withoutTTL(c *testCase) *testCase {
+	c.withoutTTL = true
+	return c
+}
+
 // run runs ebb, or the impostor that the case has for the command, and returns the exit code.
 func (p *process) run(ctx context.Context, args []string) int {
 	var (

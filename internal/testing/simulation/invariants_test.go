@@ -387,7 +387,6 @@ func restoreCases() []oracleCase {
 		return posingAs(args).setLimit(6, cluster.RemovePeer, stoppedRate, 0)
 	}
 	killed6 := func(args string) impostor { return posingAs(args).given(offlineStore(6)).readStores().getKilled() }
-	laterPrune := posingAs("prune --yes").wait(3 * time.Minute).exit(0)
 	// PD does not refresh its token bucket when a limit with a TTL changes.
 	staleBucket := job.setLimit(1, cluster.AddPeer, stoppedRate, time.Hour).wait(55*time.Second).
 		setLimit(1, cluster.AddPeer, storeLimit, time.Hour).followedBy("store 4 dies")
@@ -418,9 +417,9 @@ func restoreCases() []oracleCase {
 		bad:  inSequence(staleBucket),
 		good: inSequence(staleBucket.print("warning: PD can still apply the old limit to store 1")),
 	}, {
-		want: "left the permanent add-peer limit of an earlier process on store 1",
-		bad:  inScenario(job.cordon(1).getKilled(), laterPrune),
-		good: inScenario(job.cordon(1).getKilled(), laterPrune.liftCordon(1)),
+		want: "lowered the add-peer limit of store 1 on a PD without TTLs",
+		bad:  withoutTTL(inScenario(job.cordon(1).liftCordon(1))),
+		good: inScenario(job.cordon(1).liftCordon(1)),
 	}, {
 		want: "the add-peer limit of store 1 is still",
 		bad:  inScenario(job.cordon(1).getKilled()),

@@ -19,9 +19,6 @@ import (
 // maxDelay is how long a limit of ebb may delay a move that has priority.
 const maxDelay = time.Minute
 
-// defaultStoreLimit is the limit that PD gives a TiKV store, in peers a minute.
-const defaultStoreLimit = 15
-
 // limitAudit is what the oracle knows about store limits.
 type limitAudit struct {
 	// writes has the last write of each limit.
@@ -36,7 +33,6 @@ type limitAudit struct {
 
 type limitWrite struct {
 	by          *process
-	at          time.Time
 	isPermanent bool
 }
 
@@ -56,14 +52,23 @@ func newLimitAudit() limitAudit {
 	return limitAudit{writes: map[pdtest.Bucket]limitWrite{}, delays: map[delayedMove]*delay{}, owed: map[delayedMove]*process{}}
 }
 
-func (a *limitAudit) recordWrite(p *process, r request) {
-	var body struct{ Type string }
+// checkLimitWrite records a write of a store limit, and verifies that it lowers none on a PD without TTLs.
+func (o *oracle) checkLimitWrite(p *process, r request) {
+	var body struct {
+		Type string
+		Rate float64
+	}
+
 	if err := json.Unmarshal(r.body, &body); err != nil {
 		p.world.t.Error(err)
 	}
 
 	id, _ := strconv.Atoi(numberPattern.FindString(r.path))
-	a.writes[pdtest.Bucket{Store: storeID(id), Kind: body.Type}] = limitWrite{p, time.Now(), !strings.Contains(r.path, "ttl")}
+	o.limits.writes[pdtest.Bucket{Store: storeID(id), Kind: body.Type}] = limitWrite{p, !strings.Contains(r.path, "ttl")}
+
+	if o.world.plan.withoutTTL && body.Rate < storeLimit {
+		o.report(p, invariantRestore, "it lowered the %s limit of store %d on a PD without TTLs", body.Type, id)
+	}
 }
 
 // isLowered reports whether a bucket refills more slowly than it is configured to.
@@ -222,8 +227,7 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 		return
 	}
 
-	isResponsible := p.line.changesStore() && !p.line.has("--dry-run") && p.exitCode == 0
-	if isResponsible {
+	if p.line.changesStore() && !p.line.has("--dry-run") && p.exitCode == 0 {
 		for key := range a.delays {
 			a.owed[key] = p
 		}
@@ -239,12 +243,8 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 		isConfigured := rate == storeLimit || b.Kind == "remove-peer" && rate == w.pd.Limit(b.Store).RemovePeer && rate > storeLimit
 		isPause := b.Kind == "remove-peer" && now.isOffline(b.Store) && w.isStopped(b.Store) && w.hasRun("pause")
 
-		// A restore sets a leaving store Up until pd resume. For a store that is Up, ebb does not trust its own
-		// record with a rate above PD's default.
-		isRestoredToDefault := w.hasRun("pd restore") && write.isPermanent && b.Kind == "remove-peer" && now.isUp(b.Store) && rate == defaultStoreLimit
-
 		switch {
-		case now.isRemoved(b.Store), isPause, isRestoredToDefault, o.setUpByHand[b.Store]: // pd-ctl can make a temporary limit permanent
+		case now.isRemoved(b.Store), isPause, o.setUpByHand[b.Store]: // pd-ctl can make a temporary limit permanent
 
 		case !write.isPermanent && slices.ContainsFunc(w.processes, o.appearsToMigrate): // the limit is that of its job
 
@@ -257,11 +257,6 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 
 		case write.by == p && b.Kind == "add-peer" && now.isUp(b.Store) && w.isLowered(b) && w.pd.IsEmpty(b) && !warnsOf(p.output(), b.Store):
 			o.report(p, invariantRestore, "it exited without a warning, but PD still applies the lifted limit of store %d", b.Store)
-
-		case o.appearsNeeded(b): // another process has resumed the job of the writer
-
-		case isResponsible && !isConfigured && write.isPermanent && time.Since(write.by.lastInteraction) > 2*time.Minute:
-			o.report(p, invariantRestore, "it exited with 0, and left the permanent %s limit of an earlier process on store %d", b.Kind, b.Store)
 		}
 	}
 }

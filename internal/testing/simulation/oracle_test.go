@@ -268,7 +268,7 @@ func (o *oracle) checkWrite(p *process, r request, before snapshot) {
 		o.checkRecordRemoval(p, before)
 		o.checkPDResumed(p, "removed the Tombstone records")
 	case r.kind == "POST /store/N/limit":
-		o.limits.recordWrite(p, r)
+		o.checkLimitWrite(p, r)
 	case r.kind == "POST /operators":
 		o.checkPeerRemoval(p, r, before)
 	}

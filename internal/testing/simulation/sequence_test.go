@@ -40,18 +40,18 @@ var knownSequences = []string{
 		"the disk of store 3 fills up; alice: ebb resume -N 5 --yes; 3 minutes pass; alice: ebb resume -N 5 --yes",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; store 4 dies; bob: ebb force-remove -N 4 --accept-risk unfenced --cluster-id $ID --yes; " +
 		"PD loses its data; bob: ebb pd restore --yes",
-	"PD 26.3; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; alice: ebb resume --yes; 3 minutes pass; " +
+	"PD 8.5; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; alice: ebb resume --yes; 3 minutes pass; " +
 		"the oldest process is killed; bob: ebb cancel-offline -N 6 --yes",
-	"PD 26.3; alice: ebb scale-in -N 5 --window 00:00-01:01;01:04-24:00 --prune --yes; bob: ebb tune --rate 1 --yes; " +
+	"PD 8.5; alice: ebb scale-in -N 5 --window 00:00-01:01;01:04-24:00 --prune --yes; bob: ebb tune --rate 1 --yes; " +
 		"the oldest process is killed",
-	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; tiup prunes the Tombstone stores; " +
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; tiup prunes the Tombstone stores; " +
 		"alice: ebb resume --yes; store 3 dies; a timer repeats the first command; " +
 		"bob: ebb scale-in -N 1 --to 4 --prune --yes; bob: ebb resume; bob: ebb prune --yes; " +
 		"a timer repeats the first command; the oldest process gets Ctrl-C; bob: ebb prune --yes; " +
 		"the oldest process is killed",
-	"PD 26.3; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; bob: ebb pause --for 1h --yes; " +
+	"PD 8.5; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; bob: ebb pause --for 1h --yes; " +
 		"alice: ebb resume -N 5 --yes",
-	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the oldest process is killed; bob: ebb tune --rate 1 --yes",
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the oldest process is killed; bob: ebb tune --rate 1 --yes",
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb cancel-offline -N 6 --yes; 3 minutes pass; " +
 		"a timer repeats the first command",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pd backup; PD loses its data; bob: ebb pd restore --yes; " +
@@ -62,11 +62,11 @@ var knownSequences = []string{
 		"bob: ebb pd restore --yes; bob: ebb pd resume --yes",
 	"PD 8.5; alice: ebb scale-in -N 127.70.0.5 --to 2 --prune --yes; PD evicts the leaders of the slow store 8; store 4 dies",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pause --for 1h --yes; store 4 dies; bob: ebb scale-in -N 4 --yes",
-	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; pd-ctl scales in store 3",
-	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the disk of store 3 fills up",
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; pd-ctl scales in store 3",
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the disk of store 3 fills up",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pause --for 1h --yes; bob: ebb pd backup; PD loses its data; " +
 		"bob: ebb pd restore --yes; bob: ebb pd resume --yes",
-	"PD 26.3; alice: ebb scale-in -N 5 --to 2 --yes; the oldest process is killed; 3 minutes pass; alice: ebb resume --yes",
+	"PD 8.5; alice: ebb scale-in -N 5 --to 2 --yes; the oldest process is killed; 3 minutes pass; alice: ebb resume --yes",
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; bob: ebb prune --yes; alice: ebb resume --yes; " +
 		"tiup prunes the Tombstone stores; the oldest process gets Ctrl-C; the oldest process is killed; " +
 		"the oldest process gets Ctrl-C; alice: ebb resume --yes; pd-ctl cancels the scale-in of store 5; " +
@@ -128,6 +128,9 @@ var knownSequences = []string{
 		"pd-ctl scales in store 3; 3 minutes pass",
 	// A dead host has a Tombstone store, which a plain prune cannot clean.
 	"PD 26.3; store 4 dies; bob: ebb scale-in -N 4 --yes; 3 minutes pass",
+	// A PD without TTLs gets neither a cordon nor a pause.
+	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb pause --for 1h --yes; " +
+		"bob: ebb scale-in -N 1 --to 4 --prune --yes; 3 minutes pass",
 	// A target store leaves after its job has started.
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; 3 minutes pass; pd-ctl scales in store 3",
 	// Another tool stops a queue that no process runs.
