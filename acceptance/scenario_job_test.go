@@ -40,10 +40,11 @@ func TestCancel(t *testing.T) {
 	old.expectPruned()
 }
 
-// PD obeys a pause and a rate, although the target store could receive all Regions within seconds.
+// PD obeys a pause, and then the rate limit of the automation guide, although the target store could receive
+// all Regions within seconds.
 func TestPauseRateResume(t *testing.T) {
 	c := startScenario(t)
-	old, target, job := startSlowRemoval(c, "--rate 2")
+	old, target, job := startSlowRemoval(c, "")
 
 	// These bounds hold on any machine, because a slower one migrates less.
 	expectAtMost := func(regionsPerMinute float64) {
@@ -70,11 +71,12 @@ func TestPauseRateResume(t *testing.T) {
 	}
 
 	remaining := old.countLimitedRegions()
+	old.setRemovePeerLimit(2)
 	c.run("ebb resume lab -N %d --yes", old.id)
 	job.waitUntil("Regions migrate again", func() bool { return old.countLimitedRegions() < remaining })
 	expectAtMost(2 * 5) // PD counts a small Region as one fifth.
 
-	c.run("ebb tune lab -N %d --rate none --yes", old.id)
+	old.setRemovePeerLimit(storeLimit)
 	job.expectExit(0)
 	old.expectPruned()
 }

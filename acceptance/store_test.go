@@ -158,6 +158,12 @@ func (s store) setAddPeerLimit(rate float64) {
 	s.c.pd("POST", fmt.Sprintf("/store/%d/limit", s.id), object{"type": "add-peer", "rate": rate}, nil)
 }
 
+// setRemovePeerLimit limits how fast Regions leave the store.
+func (s store) setRemovePeerLimit(rate float64) {
+	s.c.logf("set the remove-peer limit of store %d to %v", s.id, rate)
+	s.c.pd("POST", fmt.Sprintf("/store/%d/limit", s.id), object{"type": "remove-peer", "rate": rate}, nil)
+}
+
 // waitForState waits until the store has one of the states.
 func (s store) waitForState(states ...string) {
 	s.c.t.Helper()

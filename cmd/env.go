@@ -44,8 +44,6 @@ type Env struct {
 	Args []string
 	// chosenStores has the IDs of the interactively picked stores, as a value for -N.
 	chosenStores string
-	// resumeArgs, if not nil, replace Args in the command that resumes the operation.
-	resumeArgs []string
 	// notifier is the implementation of Notifier.
 	notifier *notifier
 	// printedOnce has, as keys, the lines of progress that are not repeated.
@@ -116,7 +114,6 @@ func (e *Env) resetForCommand() {
 	e.slowPD = new(slowPDTracker)
 	e.lastSession = new(atomic.Pointer[session.Session])
 	e.Log, e.commandLog, e.logPath = slog.New(slog.DiscardHandler), nil, ""
-	e.resumeArgs = nil
 	e.printedOnce = new(sync.Map)
 	e.OnSlowPD = e.slowPD.newCallback(e)
 	e.notifier = &notifier{env: e}
@@ -185,12 +182,7 @@ func (e *Env) resumeHint(resume advice.Advice) advice.Advice {
 // sameCommand returns the current command line, quoted for a shell, with -N added for stores that were
 // picked interactively.
 func (e *Env) sameCommand() advice.Advice {
-	args := e.Args
-	if e.resumeArgs != nil {
-		args = e.resumeArgs
-	}
-
-	return advice.Run(e.formatCommand(withoutDigest(args)))
+	return advice.Run(e.formatCommand(withoutDigest(e.Args)))
 }
 
 // withoutDigest removes --digest from a command that resumes, because the plan for the remaining work has another one.

@@ -31,7 +31,7 @@ var sharedFlagGroups = []flagGroup{connectionFlags, sshFlags, outputFlags}
 
 // commonFlags are the flags that the help lists first in their group, in this order.
 var commonFlags = []string{
-	"node", "wait", "prune", "cleanup", "one-by-one", "speed", "dry-run", "yes", "rate", "window",
+	"node", "wait", "prune", "cleanup", "one-by-one", "speed", "dry-run", "yes",
 	"topology", "pd", "output", "jq", "raw-output",
 }
 

@@ -14,7 +14,6 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/operation/prune"
 	"ebb/internal/operation/scalein"
-	"ebb/internal/operation/throttle"
 )
 
 type scaleInOptions struct {
@@ -25,10 +24,9 @@ type scaleInOptions struct {
 	evictLeader   bool
 	wait          bool
 	risks         []string
+	speedName     string
 	speed         job.Speed
 	to            []string
-	pace          paceFlags
-	schedule      throttle.Schedule
 	teardownFlags teardownFlags
 	teardown      prune.Options
 }
@@ -59,16 +57,11 @@ is safe; to resume, run the same command again. See also ebb help unattended
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			var err error
-			if opts.speed, opts.schedule, err = opts.pace.parse(c, opts.adviceArgs(env, args)); err != nil {
+			if opts.speed, err = parseSpeed(c, opts.speedName); err != nil {
 				return err
 			}
 
-			if opts.schedule != (throttle.Schedule{}) {
-				// Repeating --window and --rate would revert a change by ebb tune. They imply --wait.
-				env.resumeArgs = replaceFlags(env.Args, []string{"--window=", "--rate=", "--wait"}, "--wait")
-			}
-
-			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.speed != job.DefaultSpeed || opts.schedule != throttle.Schedule{}
+			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.speed != job.DefaultSpeed
 			if opts.prune {
 				opts.prunes = true
 			}
@@ -100,7 +93,7 @@ is safe; to resume, run the same command again. See also ebb help unattended
 	c.Flags().BoolVar(&opts.prune, "prune", false, "wait, then delete the stores' services and data")
 	c.Flags().BoolVar(&opts.oneByOne, "one-by-one", false, "scale in one store at a time (implies --wait)")
 	c.Flags().StringSliceVar(&opts.to, "to", nil, "prefer `NODES` as target stores (implies --wait)")
-	opts.pace.register(c)
+	registerSpeed(c, &opts.speedName)
 	opts.teardownFlags.register(c)
 	registerRisks(c, &opts.risks)
 	registerSSHFlags(c, &opts.SSH)
@@ -128,7 +121,6 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Rec
 		OneByOne:    o.oneByOne,
 		EvictLeader: o.evictLeader,
 		Speed:       o.speed,
-		Schedule:    o.schedule,
 		ToNames:     o.to,
 		Risks:       o.risks,
 		Runtime:     o.runtime(),

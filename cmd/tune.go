@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -17,7 +16,6 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
-	"ebb/internal/migration/window"
 	"ebb/internal/operation/scalein"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/session"
@@ -28,7 +26,7 @@ import (
 type tuneOptions struct {
 	changeOptions
 	waitOptions
-	pace  paceFlags
+	speed string
 	reset bool
 }
 
@@ -39,7 +37,7 @@ type tuneDocument struct {
 	Stores []limits.StoreLimits `json:"stores"`
 	// Speed is omitted unless a process controls the speed.
 	Speed *limits.Speed `json:"speed,omitempty"`
-	// Limits reports whether each pause, window, rate and cordon is in force.
+	// Limits reports whether each pause and cordon is in force.
 	Limits []limits.Status `json:"limits,omitempty"`
 }
 
@@ -48,28 +46,22 @@ func newTuneCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:        "tune [CLUSTER] [-N NODE[,NODE]]",
-		Short:      "Speed up or slow down a scale-in, or show the store limits",
-		SuggestFor: []string{"limit", "limits", "rate", "rate-limit", "slow", "speed", "store-limit", "throttle", "window"},
-		Long: `Change how fast and when a running scale-in migrates Regions. Without flags,
-show the store limits that are in force, and who set them.
+		Short:      "Speed up a scale-in, or show the store limits",
+		SuggestFor: []string{"limit", "limits", "rate", "rate-limit", "slow", "speed", "store-limit", "throttle"},
+		Long: `Change how fast a running scale-in migrates Regions. Without flags, show the
+store limits that are in force, and who set them.
 
 --speed auto raises the limits in steps while the write latency of the stores
 stays normal. ebb cannot detect slower reads, so monitor your application too.
 --speed max ignores latency; use it only on an idle cluster. With both, ebb runs
 until the stores are Tombstone. Ctrl-C restores the configured speed.
 
---rate sets a rate limit, and --window a window; "none" removes them. Both yield
-to repairs. If no other ebb process applies them, this one keeps running.
-A window is "[DAYS] HH:MM-HH:MM [ZONE]"; separate several with semicolons.
-
---reset ends the speed, the rate limit and the window, and restores the store
-limits that a killed process has left. To end a pause, run ebb resume.` +
+--speed default returns to the configured speed. --reset also restores the store
+limits that a killed process has left. To end a pause, run ebb resume. To slow a
+scale-in down, see ebb help migration.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  # Speed up the running scale-in
   ebb tune prod --speed auto
-
-  # Migrate at most 5 Regions per minute, and only on weekday nights
-  ebb tune prod --rate 5 --window "Mon-Fri 22:00-06:00 Asia/Shanghai"
 
   # Return to the configured limits
   ebb tune prod --reset`,
@@ -77,36 +69,25 @@ limits that a killed process has left. To end a pause, run ebb resume.` +
 		RunE: func(c *cobra.Command, args []string) error { return opts.tune(c, env, args) },
 	}
 
-	opts.pace.register(c)
+	registerSpeed(c, &opts.speed)
 	c.Flags().BoolVar(&opts.reset, "reset", false, "restore the configured store limits")
 	opts.changeOptions.register(c)
 	opts.waitOptions.register(c)
 	opts.registerNotify(c)
-
-	for _, name := range []string{"speed", "rate", "window"} {
-		c.MarkFlagsMutuallyExclusive("reset", name)
-	}
+	c.MarkFlagsMutuallyExclusive("reset", "speed")
 
 	return c
 }
 
 func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
-	speed, schedule, err := o.pace.parse(c, o.adviceArgs(env, args))
+	speed, err := parseSpeed(c, o.speed)
 	if err != nil {
 		return err
 	}
 
 	if speed != job.DefaultSpeed {
 		return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-			return scalein.SpeedUp(ctx, r, scalein.Options{Names: o.nodes, Speed: speed, Schedule: schedule, Runtime: o.runtime()})
-		})
-	}
-
-	opts := throttle.TuneOptions{Names: o.nodes, Schedule: schedule, RestoresSpeed: o.pace.speed != "", Resets: o.reset}
-
-	if schedule.IsRestrictive() {
-		return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-			return scalein.SlowDown(ctx, r, opts, o.runtime())
+			return scalein.SpeedUp(ctx, r, scalein.Options{Names: o.nodes, Speed: speed, Runtime: o.runtime()})
 		})
 	}
 
@@ -116,11 +97,13 @@ func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
 		}
 	}
 
-	if o.pace == (paceFlags{}) && !o.reset {
+	if o.speed == "" && !o.reset {
 		return o.showLimits(c.Context(), env, args)
 	}
 
-	return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error { return throttle.Tune(ctx, r, opts) })
+	return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
+		return throttle.Tune(ctx, r, throttle.TuneOptions{Names: o.nodes, Resets: o.reset})
+	})
 }
 
 func (o *tuneOptions) showLimits(ctx context.Context, env *Env, args []string) error {
@@ -172,12 +155,6 @@ func (o *tuneOptions) showLimits(ctx context.Context, env *Env, args []string) e
 	return nil
 }
 
-// paceFlags are --speed, --rate and --window, which scale-in and tune share.
-type paceFlags struct{ speed, rate, window string }
-
-// noLimit is the value that removes a window or a rate limit.
-const noLimit = "none"
-
 // speeds has the values of --speed.
 var speeds = map[string]job.Speed{"default": job.DefaultSpeed, "auto": job.AutoSpeed, "max": job.MaxSpeed}
 
@@ -194,38 +171,4 @@ func parseSpeed(c *cobra.Command, value string) (job.Speed, error) {
 	}
 
 	return speed, nil
-}
-
-func (f *paceFlags) register(c *cobra.Command) {
-	registerSpeed(c, &f.speed)
-	c.Flags().StringVar(&f.rate, "rate", "", "rate limit: `N` Regions/min from each store")
-	c.Flags().StringVar(&f.window, "window", "", "migrate only in `WINDOW`, such as 22:00-06:00")
-}
-
-func (f *paceFlags) parse(c *cobra.Command, clusterArgs advice.ClusterArgs) (speed job.Speed, s throttle.Schedule, err error) {
-	if speed, err = parseSpeed(c, f.speed); err != nil {
-		return speed, s, err
-	}
-
-	s.SetWindow = c.Flags().Changed("window")
-	s.SetRate = c.Flags().Changed("rate")
-
-	if s.SetWindow && f.window != noLimit {
-		if s.Window, err = window.Parse(f.window); err != nil {
-			return speed, s, failure.InvalidInput.Wrap(err, `for example: --window "Mon-Fri 22:00-06:00 Asia/Shanghai"`)
-		}
-	}
-
-	if s.SetRate && f.rate != noLimit {
-		rate, err := strconv.ParseUint(f.rate, 10, 20)
-		if err != nil || rate < limits.MinRate {
-			return speed, s, failure.InvalidInput.Wrap(fmt.Errorf("invalid rate limit %.40q", f.rate),
-				"specify a whole number of Regions per minute, at least 1; to stop the migration, use %v",
-				advice.Pause.On(clusterArgs))
-		}
-
-		s.Rate = float64(rate)
-	}
-
-	return speed, s, nil
 }

@@ -193,8 +193,8 @@ func (l *typedLine) listPDCtlCommands(id string, pdctl advice.Advice) []pdctlCom
 		{"store (check|list|show|status)", suggest(advice.Display.On(on))},
 		{"store cancel-delete( addr)?", suggest(advice.CancelOffline.On(on).WithNodes(id))},
 		{"store (delete|remove)( addr)?", suggest(advice.ScaleIn.On(on).WithNodes(id))},
-		{`store limit (all|\d+)`, advice.New("to speed up a scale-in, use %v; to slow it down, use %v",
-			advice.Tune.On(on).With(advice.Speed("auto")), advice.Tune.On(on).With(advice.Rate(10)))},
+		{`store limit (all|\d+)`, advice.New("to speed up a scale-in, use %v; to stop it for a time, use %v; otherwise %v",
+			advice.Tune.On(on).With(advice.Speed("auto")), advice.Pause.On(on), usePDCtl)},
 		{"store limit", suggest(advice.Tune.On(on))},
 		{"store remove-tombstone", advice.Text("stop the process of each Tombstone store and delete its data " +
 			"(with a topology, ebb prune does both); " + keepTombstoneRecordHint)},
@@ -257,7 +257,6 @@ var flagSynonyms = [][]string{
 	{"--ssh-user", "--user"},
 	{"--pd", "--url", "--endpoints"},
 	{"--yes", "--skip-confirm"},
-	{"--rate", "--rate-limit", "--limit"},
 	{"--output=json", "--json"},
 	{"--ssh=system", "--native-ssh"},
 	{"--wide", "--labels", "--uptime"},

@@ -17,7 +17,7 @@ import (
 
 // unsupportedFlags are the flags of scale-in that need the hosts, or a process that ebb resume can replace. The forwarded
 // port is not reopened after a failure.
-var unsupportedFlags = []string{"--prune", "--rate", "--window", "--to", "--one-by-one"}
+var unsupportedFlags = []string{"--prune", "--to", "--one-by-one"}
 
 // replace runs a scale-in that replaces the stores of pods. runEbb runs a command line of ebb.
 func (k *kube) replace(ctx context.Context, v *view, words []string, runEbb func(...string) error) error {

@@ -357,7 +357,7 @@ func TestScaleInReplacesOnlyAStoreThatTheSpecKeeps(t *testing.T) {
 		{name: "help", flags: "-N 5 --reason -h", want: expectation{has: []string{"scale-in --help"}, lacks: []string{"-N 5"}}},
 		{name: "upgrade", flags: "-N 3", edits: []edit{upgrade}, want: refused(exitRefused, "upgrade")},
 		{name: "prune", flags: "-N 3 --prune", want: refused(exitUsage, "--prune is not supported")},
-		{name: "rate", flags: "-N 3 --rate=5", want: refused(exitUsage, "--rate is not supported")},
+		{name: "to", flags: "-N 3 --to=5", want: refused(exitUsage, "--to is not supported")},
 		{name: "no store", flags: "--wait", want: refused(exitUsage, "no store given")},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

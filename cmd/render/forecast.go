@@ -99,12 +99,6 @@ func printFact[S string | advice.Advice](o *ui.Output, label string, sentences .
 	}
 }
 
-func printFacts(o *ui.Output, facts []change.Fact) {
-	for _, f := range facts {
-		printFact(o, f.Label, f.Text)
-	}
-}
-
 // printForecast prints the forecast of a scale-in: data size, duration, fault tolerance and the usage of
 // each zone.
 func printForecast(
@@ -132,7 +126,7 @@ func printForecast(
 		printFact(o, "Speed", view.Speed)
 	}
 
-	printFacts(o, view.Schedule)
+	printFact(o, "Pause", view.Pause...)
 	printFact(o, "Targets", view.Targets...)
 
 	if len(view.WithoutEbb) > 0 {

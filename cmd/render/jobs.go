@@ -25,7 +25,6 @@ func Jobs(o *ui.Output, jobs []jobview.JobView, now time.Time) {
 
 		o.Line(ui.Bold, fmt.Sprintf("Job %s: %s, %s", j.ID, j.Command, state))
 		JobApproval(o, j.Job, now)
-		printSchedule(o, j.Stores)
 		o.Table(lists.Map(j.Stores, jobRow))
 
 		if !j.NextStep.IsZero() {
@@ -56,29 +55,6 @@ func JobApproval(o *ui.Output, j *job.Job, now time.Time) {
 
 	if options := jobOptions(&j.Spec); options != nil {
 		o.Hang("  Options   ", strings.Join(options, " "))
-	}
-}
-
-// printSchedule prints each distinct window and rate limit of the stores.
-func printSchedule(o *ui.Output, stores []jobview.StoreView) {
-	var windows, rates []string
-
-	for _, s := range stores {
-		if s.Throttle.Window != nil {
-			windows = lists.AppendNew(windows, s.Throttle.Window.String())
-		}
-
-		if s.Throttle.Rate > 0 {
-			rates = lists.AppendNew(rates, humanize.CountWithNoun(int(s.Throttle.Rate), "Region"))
-		}
-	}
-
-	for _, window := range windows {
-		o.Hang("  Window    ", window)
-	}
-
-	for _, rate := range rates {
-		o.Hang("  Speed     ", "rate limit of "+rate+" per minute")
 	}
 }
 

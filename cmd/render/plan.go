@@ -102,8 +102,6 @@ func describePurpose(plan *change.Plan, pending []change.Step) string {
 	case plan.Command != change.OpScaleIn:
 	case !view.Speed.IsZero() && !slices.ContainsFunc(pending, isOfflineStep):
 		words = "speed up the scale-in of %s"
-	case view.IsSpeedOnly:
-		words = "slow down the scale-in of %s"
 	case view.HasStarted:
 		words = "continue the scale-in of %s"
 	}

@@ -37,20 +37,10 @@ func StoreLimits(o *ui.Output, stores []limits.StoreLimits, speed *limits.Speed,
 		printFact(o, "Speed", fmt.Sprintf("%s, controlled by %s since %s", tune.DescribeSpeed(speed.Speed), speed.Actor, limits.FormatTime(speed.Since, now)))
 	}
 
-	printSetting := func(label string, isSet func(limits.StoreLimits) bool, describe func(limits.StoreLimits) string) {
-		for _, group := range lists.Groups(lists.Where(stores, isSet), describe) {
-			printFact(o, label, cluster.StoresText(idsOf(group))+": "+describe(group[0]))
-		}
+	paused := lists.Where(stores, func(s limits.StoreLimits) bool { return s.Pause != nil })
+	for _, group := range lists.Groups(paused, func(s limits.StoreLimits) string { return s.Pause.Describe(now) }) {
+		printFact(o, "Pause", cluster.StoresText(idsOf(group))+": "+group[0].Pause.Describe(now))
 	}
-
-	printSetting("Pause", func(s limits.StoreLimits) bool { return s.Pause != nil },
-		func(s limits.StoreLimits) string { return s.DescribePause(now) })
-	printSetting("Window", func(s limits.StoreLimits) bool { return s.Window != nil },
-		func(s limits.StoreLimits) string { return fmt.Sprintf("%s, set by %s", s.Window, s.WindowActor) })
-	printSetting("Rate limit", func(s limits.StoreLimits) bool { return s.Rate > 0 },
-		func(s limits.StoreLimits) string {
-			return fmt.Sprintf("%g Regions per minute, set by %s", s.Rate, s.RateActor)
-		})
 
 	groups := lists.Groups(stores, func(s limits.StoreLimits) string { return fmt.Sprint(s.AddPeer, s.RemovePeer) })
 
@@ -71,7 +61,7 @@ func describeOrigin(s limits.StoreLimits) string {
 
 	for _, l := range []limits.EffectiveLimit{s.AddPeer, s.RemovePeer} {
 		if l.Cause != "" {
-			origins = lists.AppendNew(origins, fmt.Sprintf("%s (%s)", cmp.Or(l.Actor, "ebb"), cmp.Or(l.Cause.Noun(), string(l.Cause))))
+			origins = lists.AppendNew(origins, fmt.Sprintf("%s (%s)", cmp.Or(l.Actor, "ebb"), l.Cause))
 		} else if l.Rate != l.Configured {
 			origins = lists.AppendNew(origins, "another tool")
 		}
@@ -99,21 +89,14 @@ func formatLimit(l limits.EffectiveLimit) string {
 
 // printSpeedUp prints the plan for the speed of a scale-in that is already running.
 func printSpeedUp(o *ui.Output, plan *change.Plan, pending []change.Step) {
-	undo := "press Ctrl-C; the scale-in continues at the configured speed"
-
-	if !plan.View.Speed.IsZero() {
-		printFact(o, "Speed", plan.View.Speed)
-
-		undo = "press Ctrl-C to stop raising the speed; the scale-in continues"
-	}
-
-	printFacts(o, plan.View.Schedule)
+	printFact(o, "Speed", plan.View.Speed)
+	printFact(o, "Pause", plan.View.Pause...)
 
 	if plan.Forecast != nil {
 		printFact(o, "Duration", describeDuration(plan.Forecast, &plan.View)...)
 	}
 
-	printFact(o, "Undo", undo)
+	printFact(o, "Undo", "press Ctrl-C to stop raising the speed; the scale-in continues")
 	printSteps(o, pending)
 	o.Blank()
 	o.Hang("", plan.View.FollowUp)

@@ -144,7 +144,7 @@ func OutdatedWatch(w *progress.Watch, width int) []string {
 // WatchedLimits returns the limits of a watch, without those that its progress already shows as "paused".
 func WatchedLimits(w *progress.Watch) []limits.Status {
 	return lists.Without(w.Limits, func(s limits.Status) bool {
-		return s.Effect == limits.InForce && (s.Cause == limits.Paused || s.Cause == limits.WindowClosed) && slices.ContainsFunc(s.Stores, w.Has)
+		return s.Effect == limits.InForce && s.Cause == limits.Paused && slices.ContainsFunc(s.Stores, w.Has)
 	})
 }
 

@@ -1,3 +1,3 @@
-// Package migration is the family of what applies while PD migrates Regions: the store limits, the windows and
-// the speed that determine them, and the progress of the leaving stores.
+// Package migration is the family of what applies while PD migrates Regions: the store limits, the speed that
+// determines them, and the progress of the leaving stores.
 package migration

@@ -74,7 +74,6 @@ var invalidKeys = []struct{ key, value, reason string }{
 	{"/ebb/store/4", `{"store_id":4,"limit":{"remove-peer":-1}}`, "invalid store limits"},
 	{"/ebb/limits2", `{}`, "another key"},
 	{"/ebb/limits", `{"processes":[{"speed":{"add_peer":{"1":-1}}}]}`, "invalid speed"},
-	{"/ebb/limits", `{"settings":{"1":{"rate":0.5}}}`, "invalid rate"},
 	{"/ebb/limits", `{"written":[{"store_id":1,"type":"add-peer","rate":15,"cause":"cordon"}]}`, "invalid limit"},
 }
 

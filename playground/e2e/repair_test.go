@@ -33,30 +33,16 @@ func TestRepairsHavePriority(t *testing.T) {
 		{"pause", func(h *harness) {
 			h.startScaleIn("-N 7 --wait")
 			h.runLine("ebb pause --yes")
-			h.expectPace(". == 0")
+			h.expectStopped()
 		}, "2", expectLift},
 		{"pause without a process", func(h *harness) {
 			h.runLine("ebb scale-in -N 7 --yes")
 			h.runLine("ebb pause --yes")
-			h.expectPace(". == 0")
+			h.expectStopped()
 		}, "2", func(h *harness) {
 			h.waitDisconnected("2")
 			h.runLine("ebb scale-in -N 2 --yes")
 		}},
-		{"window", func(h *harness) {
-			const clock = "15:04"
-			later := time.Now().UTC().Add(2 * time.Hour)
-
-			h.startScaleIn("-N 7 --wait")
-			h.ebb("tune", "--yes", "--window", later.Format(clock)+"-"+later.Add(time.Hour).Format(clock)+" UTC")
-			h.waitOutput("until its window opens")
-			h.expectPace(". == 0")
-		}, "2", expectLift},
-		{"rate", func(h *harness) {
-			h.startScaleIn("-N 7 --rate 6")
-			h.runCommand("eventually", "count-moved-regions", "7", "|", ". <= 1")
-			h.expectPace(". == 1")
-		}, "2", expectLift},
 		{"cordon by --to", func(h *harness) { h.cordon("1", "-N 7 --to 4") }, "4", expectLift},
 		{"cordon by --one-by-one", func(h *harness) { h.cordon("4", "-N 7,4 --one-by-one") }, "1", expectLift},
 		{"speed", func(h *harness) {
@@ -141,12 +127,11 @@ func (h *harness) startScaleIn(flags string) {
 	h.runLine("eventually expect-state Offline 7")
 }
 
-// expectPace removes the configured limits, so that only that of ebb slows store 7 down. The jq program must become
-// true of the number of Regions that leave in 5 s.
-func (h *harness) expectPace(program string) {
+// expectStopped raises all configured limits, and expects that a pause still keeps the Regions on store 7.
+func (h *harness) expectStopped() {
 	h.setStoreLimits(unthrottledLimit)
 	h.setStoreLimits(unthrottledLimit, "remove-peer")
-	h.runCommand("eventually", "count-moved-regions", "7", "|", program)
+	h.runCommand("eventually", "count-moved-regions", "7", "|", ". == 0")
 	h.runCommand("count-moved-regions", "7", "|", ". <= 2")
 }
 

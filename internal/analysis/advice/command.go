@@ -229,7 +229,6 @@ var (
 	CleanupNever   = Option{prefix: "--cleanup=never"}
 	DryRun         = Option{prefix: "--dry-run"}
 	EvictLeader    = Option{prefix: "--evict-leader"}
-	AnyTime        = Option{prefix: "--window=none"}
 	Help           = Option{prefix: "--help"}
 	IncludeWait    = Option{prefix: "--include-wait"}
 	KeepData       = Option{prefix: "--keep-data"}
@@ -239,7 +238,6 @@ var (
 	ThenPrune      = Option{prefix: "--prune"}
 	Rebuild        = Option{prefix: "--rebuild"}
 	Reset          = Option{prefix: "--reset"}
-	AnyRate        = Option{prefix: "--rate=none"}
 	Wait           = Option{prefix: "--wait"}
 	Wide           = Option{prefix: "--wide"}
 	Yes            = Option{prefix: "--yes"}
@@ -296,11 +294,6 @@ func To(stores ...cluster.StoreID) Option { return Option{"--to ", humanize.Join
 
 // Speed returns the option that sets the speed of a scale-in to default, auto or max.
 func Speed(speed string) Option { return Option{"--speed ", speed, true} }
-
-// Rate returns the option that caps a scale-in, in Regions per minute.
-func Rate(rate float64) Option {
-	return Option{"--rate ", strconv.FormatFloat(rate, 'f', -1, 64), true}
-}
 
 // OnlyRegion returns the option that limits diagnose to one Region.
 func OnlyRegion(id cluster.RegionID) Option { return Option{"--region ", id.String(), true} }

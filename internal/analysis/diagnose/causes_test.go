@@ -132,8 +132,8 @@ var examples = []example{
 		ownLimit(movement.OwnLimit{Kind: movement.CordonLimit, Stores: []id{4}}), noProgress),
 	given("ebb-store-limit a pause holds up another scale-in", `problem 1: ebb's pause of store 4 can block 1 Region of store 5 => .* ebb resume CLUSTER -N 4$`,
 		ownLimit(movement.OwnLimit{Kind: movement.PauseLimit, Stores: []id{4}}), offlineStores(4), singleRegionOn(4, 5, 1), noProgress),
-	given("ebb-store-limit a window holds up a planned scale-in", `warning 1: .* ebb tune CLUSTER -N 4 --window=none$`,
-		ownLimit(movement.OwnLimit{Kind: movement.WindowLimit, Stores: []id{4}}), offlineStores(4), singleRegionOn(4, 5, 1), plannedScaleIn(5)),
+	given("ebb-store-limit a pause holds up a planned scale-in", `warning 1: .* ebb resume CLUSTER -N 4$`,
+		ownLimit(movement.OwnLimit{Kind: movement.PauseLimit, Stores: []id{4}}), offlineStores(4), singleRegionOn(4, 5, 1), plannedScaleIn(5)),
 	given("ebb-store-limit a pause of the only leaving store", `ok`, ownLimit(movement.OwnLimit{Kind: movement.PauseLimit, Stores: []id{5}})),
 	given("pd-near-quota at 79%", `ok`,
 		editEvidence(func(ev *Evidence) { ev.PDDatabase.Size, ev.PDDatabase.Quota = 79<<20, 100<<20 })),
@@ -363,13 +363,13 @@ var examples = []example{
 		storeLabel("specialUse", "reserved", 3)),
 	given("add-peer-limit the stores are slower", `warning 0: .* => check the disk, CPU`, regionMovedAgo(2*time.Second), regionMovedAgo(40*time.Second),
 		regionMovedAgo(78*time.Second)),
-	given("add-peer-limit a rate limit has just ended", `warning 0: .* per minute => for id in`, regionMovedAgo(2*time.Second),
+	given("add-peer-limit another store is paused", `warning 0: .* per minute => for id in`, regionMovedAgo(2*time.Second),
 		regionMovedAgo(40*time.Second), regionMovedAgo(78*time.Second),
-		editEvidence(func(ev *Evidence) { ev.Schedules = map[cluster.StoreID]movement.Restriction{5: {}} })),
+		editEvidence(func(ev *Evidence) { ev.Pauses = map[cluster.StoreID]string{4: "paused"} })),
 	given("add-peer-limit a stall has just ended", `warning 0: .* per minute => for id in`, regionMovedAgo(2*time.Second), regionMovedAgo(8*minute)),
 	given("add-peer-limit behind a closed gate", `note`, schedulingHalted),
 	given("add-peer-limit during a pause", `ok`, editEvidence(func(ev *Evidence) {
-		ev.Schedules = map[cluster.StoreID]movement.Restriction{5: {PauseReason: "paused"}}
+		ev.Pauses = map[cluster.StoreID]string{5: "paused"}
 	})),
 	given("add-peer-limit nothing moves", `ok`, noProgress),
 	given("add-peer-limit v2", `n/a`, unreadLimits, func(f *fakePD) { f.snap.Schedule.StoreLimitVersion = "v2" }),

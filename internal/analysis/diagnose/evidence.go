@@ -105,8 +105,8 @@ type Evidence struct {
 
 	// The remaining fields do not come from PD. The caller of Collect sets them.
 
-	// Schedules has the pauses, windows and rate limits of the stores.
-	Schedules map[cluster.StoreID]movement.Restriction `json:"schedules,omitempty"`
+	// Pauses has, for each store that ebb has stopped, who paused it and until when.
+	Pauses map[cluster.StoreID]string `json:"pauses,omitempty"`
 
 	// Tuned is set while ebb has raised the store limits. Restored is set between ebb pd restore and ebb
 	// pd resume.

@@ -16,7 +16,7 @@ func Headline(m movement.Movement, causes []finding.Finding) string {
 		return m.String()
 	}
 
-	m.TimeLeft, m.FinishAt = 0, time.Time{} // some Regions may never leave
+	m.TimeLeft = 0 // some Regions may never leave
 
 	switch top := causes[0]; {
 	case m.State == movement.Paused && top.Name == OwnLimitName:
@@ -65,7 +65,7 @@ func (ev *Evidence) buildTracks() (map[cluster.StoreID]movement.Track, movement.
 
 		tracks[s.ID] = t
 		m := t.Movement(s.ID, limits).WithOperators(ev.Running, ev.PDElected, ev.ReadAt)
-		moves = append(moves, m.Under(ev.Schedules[s.ID], limits, ev.Forecast.CountUnlimited(s.ID)))
+		moves = append(moves, m.WithPause(ev.Pauses[s.ID], limits, ev.Forecast.CountUnlimited(s.ID)))
 	}
 
 	return tracks, movement.Combine(moves)

@@ -133,7 +133,7 @@ func (a *analyzer) reportUnwantedLimit(l *movement.OwnLimit) *findingBuilder {
 	switch {
 	case l.Kind == movement.CordonLimit && a.countStalled() > 0:
 		f.Result, f.Blocked = problem, a.countStalled()
-	case l.Kind != movement.CordonLimit && l.Kind != movement.RateLimit && l.IsLeftOver:
+	case l.Kind == movement.PauseLimit && l.IsLeftOver:
 		f.Blocked = a.blocked.onStores(l.Stores...).countRegions().Count
 	case l.Kind == movement.PauseLimit:
 		f.withDanger("only a running job applies the pause again after the repair")
@@ -155,13 +155,8 @@ func (a *analyzer) reportSharedRegions(l *movement.OwnLimit, shared []SharedRegi
 	slices.Sort(waiting)
 	slices.Sort(stopped)
 
-	next := advice.New("wait, or end the pause: %v", advice.Resume.On(a.clusterArgs(), stopped...))
-	if l.Kind == movement.WindowLimit {
-		next = advice.New("wait, or remove the window: %v", advice.Tune.On(a.clusterArgs(), stopped...).With(advice.AnyTime))
-	}
-
 	return a.report(warning, "%s can block %s of %s", l, regions(count), cluster.StoresText(waiting)).
 		withVariant("shared-regions").
-		withAdvice(next).
+		withAdvice(advice.New("wait, or end the pause: %v", advice.Resume.On(a.clusterArgs(), stopped...))).
 		withDanger("the Regions of " + cluster.StoresText(stopped) + " start to migrate")
 }

@@ -282,5 +282,5 @@ func (a *analyzer) unblockingMoves() []movement.Transfer {
 	}
 
 	// PD exempts such a move from the store limits, which are all that holds a paused store.
-	return slices.DeleteFunc(slices.Clone(a.Free), func(t movement.Transfer) bool { return a.Schedules[t.From].PauseReason != "" })
+	return slices.DeleteFunc(slices.Clone(a.Free), func(t movement.Transfer) bool { return a.Pauses[t.From] != "" })
 }

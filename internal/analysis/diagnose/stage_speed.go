@@ -130,7 +130,7 @@ func checkAddPeerLimit(a *analyzer) {
 	switch {
 	case crawls && limit < usual:
 		f.withAdvice(raise(a.staying.withEngine(first.Engine()), usual))
-	case a.isBelowStoreLimits() && len(a.Schedules) == 0: // a cap slows the last minute too
+	case a.isBelowStoreLimits() && len(a.Pauses) == 0: // the pause of another store lowers the rate too
 		f.Summary += "; the actual rate is lower, so the target stores are the bottleneck"
 		f.withAdvicef("check the disk, CPU and network of %s", stores)
 	case a.Tuned, a.movement.State == movement.Drained:
@@ -157,7 +157,7 @@ func (a *analyzer) setLimitCommand(stores storeList, rate float64, kind cluster.
 // checkRemovePeerLimit reports leaving stores whose remove-peer limit is the bottleneck.
 func checkRemovePeerLimit(a *analyzer) {
 	slowest := a.Forecast.LimitBottleneck
-	if !a.canStoreLimitsSetSpeed() || !slowest.Leaving || a.Schedules[cmp.Or(slowest.Stores...)].IsCapped {
+	if !a.canStoreLimitsSetSpeed() || !slowest.Leaving || a.Pauses[cmp.Or(slowest.Stores...)] != "" {
 		return
 	}
 

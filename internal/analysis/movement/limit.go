@@ -12,8 +12,6 @@ type LimitKind string
 // The kinds of limits. Each is a noun for a sentence.
 const (
 	PauseLimit  LimitKind = "pause"
-	WindowLimit LimitKind = "closed window"
-	RateLimit   LimitKind = "rate limit"
 	CordonLimit LimitKind = "cordon"
 )
 
@@ -32,7 +30,7 @@ type OwnLimit struct {
 
 // Stops reports whether the limit lets no Region leave a store.
 func (l *OwnLimit) Stops(id cluster.StoreID) bool {
-	return (l.Kind == PauseLimit || l.Kind == WindowLimit) && slices.Contains(l.Stores, id)
+	return l.Kind == PauseLimit && slices.Contains(l.Stores, id)
 }
 
 func (l *OwnLimit) String() string {

@@ -89,9 +89,6 @@ type Movement struct {
 
 	// Unlimited is the number of Regions that are too small for the pause to stop them, if State is Paused.
 	Unlimited int `json:"unlimited_regions,omitempty"`
-
-	// FinishAt is the estimated end of a scale-in that has a window or a pause.
-	FinishAt time.Time `json:"finish_at,omitzero"`
 }
 
 // MayBeAdvancing reports whether the result of [Movement.WithOperators] depends on its arguments.
@@ -121,28 +118,12 @@ func (m Movement) WithOperators(running []cluster.Operator, elected, now time.Ti
 	return m
 }
 
-// Restriction is how ebb restricts the scale-in of one store. The zero value is no restriction.
-type Restriction struct {
-	// PauseReason is the reason why no Region may leave now; "" if they may.
-	PauseReason string `json:"pause_reason,omitempty"`
-	// IsCapped is set if ebb has lowered the remove-peer limit.
-	IsCapped bool `json:"rate_limited,omitempty"`
-	// Rate is the cap that is in force, in Regions per minute; 0 if there is none.
-	Rate float64 `json:"rate,omitempty"`
-	// Finish, if set, returns when an amount of work ends, given the window and the pause.
-	Finish func(work time.Duration) time.Time `json:"-"`
-}
-
-// Under returns the movement under a schedule. work is the least time that the remaining Regions need, and
-// unlimited is the number of those to which no store limit applies.
-func (m Movement) Under(s Restriction, work time.Duration, unlimited int) Movement {
-	if s.PauseReason != "" && m.State != Drained {
-		m = Movement{State: Paused, Stores: m.Stores, PauseReason: s.PauseReason, Unlimited: unlimited}
+// WithPause returns the movement during a pause, or m if reason is "". work is the least time that the remaining
+// Regions need, and unlimited is the number of those to which no store limit applies.
+func (m Movement) WithPause(reason string, work time.Duration, unlimited int) Movement {
+	if reason != "" && m.State != Drained {
+		m = Movement{State: Paused, Stores: m.Stores, PauseReason: reason, Unlimited: unlimited}
 		m.TimeLeft, m.IsMinimum = work.Round(time.Second), work > 0
-	}
-
-	if s.Finish != nil && m.TimeLeft > 0 {
-		m.FinishAt = s.Finish(m.TimeLeft).Truncate(time.Second)
 	}
 
 	return m
@@ -165,10 +146,6 @@ func Combine(moves []Movement) (all Movement) {
 
 				if m.TimeLeft > all.TimeLeft {
 					all.TimeLeft, all.IsMinimum = m.TimeLeft, m.IsMinimum
-				}
-
-				if m.FinishAt.After(all.FinishAt) {
-					all.FinishAt = m.FinishAt
 				}
 			}
 		}
@@ -216,10 +193,6 @@ func (m Movement) String() string {
 		text = PerMinute(m.PerSecond) + " " + Unit(len(m.Stores)) + "s per minute are leaving " + stores
 	case m.State == Moving:
 		text = "Regions are leaving " + stores
-	}
-
-	if !m.FinishAt.IsZero() {
-		return text + "; expected to finish around " + m.FinishAt.Format("Mon 2006-01-02 15:04 MST")
 	}
 
 	if m.TimeLeft > 0 {

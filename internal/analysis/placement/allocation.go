@@ -82,8 +82,6 @@ type Bottleneck struct {
 	Regions int `json:"regions,omitempty"`
 	// Leaving is set if Stores are source stores, whose remove-peer limit is the bottleneck.
 	Leaving bool `json:"leaving,omitempty"`
-	// IsRateLimit is set if that limit comes from --rate.
-	IsRateLimit bool `json:"rate_limited,omitempty"`
 	// Surplus is set if Stores must first drop extra peers of the Regions, and their remove-peer limit is
 	// the bottleneck.
 	Surplus bool `json:"surplus,omitempty"`

@@ -287,10 +287,5 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 		stores, verb = "the target stores", "accept"
 	}
 
-	limit := "store limit"
-	if slowest.IsRateLimit {
-		limit = "rate limit"
-	}
-
-	return &Estimate{TimeLeft: d, Basis: fmt.Sprintf("%s: %s %s %s", limit, stores, verb, slowest.Rate())}
+	return &Estimate{TimeLeft: d, Basis: fmt.Sprintf("store limit: %s %s %s", stores, verb, slowest.Rate())}
 }

@@ -27,7 +27,7 @@ type Change struct {
 	IsPDUnwritable bool
 }
 
-// ErrPaused is returned by a [change.Plan.Recheck] if a pause or a window delays its stores. A task starts them later.
+// ErrPaused is returned by a [change.Plan.Recheck] if a pause delays its stores. A task starts them later.
 var ErrPaused = errors.New("the scale-in is paused")
 
 // ApplyOnce runs a command that makes one change, and has neither a job nor tasks. nodes can be nil.

@@ -128,9 +128,9 @@ func (c *Confirmation) setDigest(clusterID uint64, operation string) {
 		return
 	}
 
-	terms := c.Terms
+	var terms []string
 	if !c.HasStarted {
-		terms = slices.Concat(terms, lists.Map(warningsOf(c.Plan), func(k finding.Key) string { return fmt.Sprint(k) }))
+		terms = lists.Map(warningsOf(c.Plan), func(k finding.Key) string { return fmt.Sprint(k) })
 	}
 
 	c.Plan.Digest = c.Spec.Digest(clusterID, operation, terms)

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"ebb/internal/engine/job"
-	"ebb/internal/migration/limits"
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
@@ -35,22 +34,18 @@ type Confirmation struct {
 	Phrases []Phrase
 	// Spec is what the approval covers.
 	Spec job.Spec
-	// Terms are the parts of the plan that its digest covers in addition to Spec, such as a window.
-	Terms []string
 	// HasStarted is set if all stores are already leaving. The warnings then change while Regions migrate,
 	// so they are not part of the digest.
 	HasStarted bool
 	// Leaving are the stores that the command scales in. The notes on store limits count them as Offline.
 	Leaving []cluster.StoreID
-	// Replaces are the windows and rate limits that the command changes or starts to apply. The notes omit their current state.
-	Replaces []limits.Setting
 	// LaterRefusal is a *change.RefusedError with which a task will fail a store, while the others continue. A dry
 	// run ends with it. It can be nil.
 	LaterRefusal error
 	// Change is applied right after the approval. It is nil if only tasks make changes.
 	Change *Change
 	// OnApproved, if set, is called after the approval and before the job is stored. A job that can be resumed
-	// therefore never lacks what OnApproved writes, such as its window.
+	// therefore never lacks what OnApproved writes.
 	OnApproved func(context.Context) error
 }
 

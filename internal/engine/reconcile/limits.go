@@ -28,7 +28,7 @@ const (
 	LeavesLimits                       // it writes none
 )
 
-// maxUnmetTime is how long a pause, a window or a rate may be out of force before a person has to know.
+// maxUnmetTime is how long a pause may be out of force before a person has to know.
 const maxUnmetTime = 3 * time.Minute
 
 // limitRunner runs the controller of the store limits from the approval of an operation to its end, and reports
@@ -43,7 +43,7 @@ type limitRunner struct {
 	own limits.ProcessWishes
 	// isRepairing is set while limits yield to a repair that was reported.
 	isRepairing bool
-	// unmetSince has the stores whose schedule is not in force. The time is zero once that was reported.
+	// unmetSince has the stores whose pause is not in force. The time is zero once that was reported.
 	unmetSince map[cluster.StoreID]time.Time
 }
 
@@ -157,7 +157,7 @@ func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, c *C
 		return
 	}
 
-	plan.LimitNotes = sess.Limits(ctx, sess.Snap).Without(c.Replaces).Forecast(c.Leaving)
+	plan.LimitNotes = sess.Limits(ctx, sess.Snap).Forecast(c.Leaving)
 }
 
 // report describes the latest reconciliation, which has ended with err, for the stores in l.
@@ -212,7 +212,7 @@ func (lr *limitRunner) reportOverridesLocked(statuses []limits.Status, isCurrent
 	}
 }
 
-// reportUnmetLocked reports the stores of the operation whose schedule has been out of force for too long. problem is
+// reportUnmetLocked reports the stores of the operation whose pause has been out of force for too long. problem is
 // why the limits cannot be renewed, or "".
 func (lr *limitRunner) reportUnmetLocked(stores Stores, statuses []limits.Status, problem string) {
 	now, before := lr.shared.env.Now(), lr.unmetSince
@@ -232,7 +232,7 @@ func (lr *limitRunner) reportUnmetLocked(stores Stores, statuses []limits.Status
 				since = now
 			case !since.IsZero() && now.Sub(since) >= maxUnmetTime:
 				since = time.Time{}
-				text := fmt.Sprintf("the %s of %s is not in force: %s", status.Cause.Noun(), s, cmp.Or(problem, status.Reason))
+				text := fmt.Sprintf("the pause of %s is not in force: %s", s, cmp.Or(problem, status.Reason))
 				lr.shared.config.Frontend.Report(NeedsAttention{Text: text})
 			}
 
@@ -281,27 +281,19 @@ func (lr *limitRunner) release(ctx context.Context, cause error) {
 	lr.reportUnfollowedLocked()
 }
 
-// reportUnfollowedLocked reports the pauses and windows of stores that no process follows once this one exits.
+// reportUnfollowedLocked reports the pauses of stores that no process follows once this one exits.
 func (lr *limitRunner) reportUnfollowedLocked() {
 	s := lr.state()
 
 	for _, id := range lists.Without(lr.own.Stores, s.IsFollowed) {
-		status, _ := s.StatusOf(id)
-
-		switch {
-		case status.Cause == limits.Paused && status.Effect == limits.InForce:
+		if status, _ := s.StatusOf(id); status.Effect == limits.InForce {
 			lr.shared.env.Remarkf("the pause continues without ebb, and can delay repairs until %s", s.DescribeExpiry(id))
-		case status.YieldsTo == limits.NoProcess && status.Effect == limits.Overridden:
-			lr.shared.env.Remarkf("no window or rate limit applies without ebb, so PD now migrates at the configured speed")
 		}
 	}
 }
 
-// IsPaused reports whether a limit keeps the Regions of a store from leaving, and stays in force after this process: a
-// pause, or a closed window that another process applies.
+// IsPaused reports whether the pause of a store is in force. It stays in force after this process.
 func (r *Reconciler) IsPaused(s Store) bool {
 	status, _ := r.shared.limits.state().StatusOf(s.ID)
-	isWindowOfOthers := status.Cause == limits.WindowClosed && !slices.Contains(r.shared.limits.ownWishes().Stores, s.ID)
-
-	return status.Effect == limits.InForce && (status.Cause == limits.Paused || isWindowOfOthers)
+	return status.Effect == limits.InForce
 }

@@ -398,8 +398,8 @@ func (c *Controller) mergeOwnWishes(r *Record, dead []ProcessWishes, now time.Ti
 		own.Speed = nil
 	}
 
-	hasSettings := slices.ContainsFunc(own.Stores, func(id cluster.StoreID) bool { return r.Settings[id] != Settings{} })
-	if hasSettings || len(own.Cordoned) > 0 || own.Speed != nil {
+	hasPause := slices.ContainsFunc(own.Stores, func(id cluster.StoreID) bool { return r.Pauses[id] != nil })
+	if hasPause || len(own.Cordoned) > 0 || own.Speed != nil {
 		r.Processes = append(r.Processes, own)
 	}
 }

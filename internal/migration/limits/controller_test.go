@@ -17,7 +17,7 @@ const withTTL, withoutTTL = pdtest.V8_5, pdtest.V26_3
 func TestRepairsHavePriority(t *testing.T) {
 	runInWorld(t, "lowered limits yield, and return", func(w *world) {
 		a := w.start("a").runScaleIn(4)
-		a.setSettings(limits.Settings{Rate: 5})
+		a.pause(time.Hour)
 
 		w.pd.Silence(2, time.Minute)
 		a.reconcile()
@@ -26,7 +26,7 @@ func TestRepairsHavePriority(t *testing.T) {
 
 		w.pd.Revive(2)
 		a.reconcile()
-		w.wantLeavingRate(5)
+		w.wantLeavingRate(limits.Stopped)
 		w.wantAddPeer(4, cordoned)
 	}, withTTL)
 
@@ -132,13 +132,13 @@ func TestRepairsHavePriority(t *testing.T) {
 func TestLimitsEnd(t *testing.T) {
 	runInWorld(t, "not while their process runs", func(w *world) {
 		a := w.start("a").runScaleIn(4)
-		a.setSettings(limits.Settings{Rate: 5})
+		a.pause(time.Hour)
 
 		w.run(2*limits.TTL, a)
-		w.wantLeavingRate(5)
+		w.wantLeavingRate(limits.Stopped)
 		w.wantAddPeer(4, cordoned)
 
-		a.setSettings(limits.Settings{})
+		a.setPause(nil)
 		a.exit()
 		w.wantRestored()
 	}, withTTL)
@@ -242,7 +242,7 @@ func TestProcessesAgree(t *testing.T) {
 
 	runInWorld(t, "if a write overtakes the end of a pause", func(w *world) {
 		a := w.start("a").runScaleIn()
-		a.pd.beforeSet = func() { w.start("resume").setSettings(limits.Settings{}) }
+		a.pd.beforeSet = func() { w.start("resume").setPause(nil) }
 
 		a.pause(time.Hour)
 		w.wantRestored()
@@ -253,10 +253,10 @@ func TestProcessesAgree(t *testing.T) {
 		a.pause(time.Hour)
 		a.pd.afterSet = func() { w.start("pause").pause(time.Hour) }
 
-		a.setSettings(limits.Settings{})
+		a.setPause(nil)
 		w.wantLeavingRate(limits.Stopped)
 
-		a.setSettings(limits.Settings{})
+		a.setPause(nil)
 		w.wantRestored()
 	}, withTTL)
 
@@ -265,10 +265,10 @@ func TestProcessesAgree(t *testing.T) {
 		a.pause(time.Hour)
 		a.pd.beforeSet = func() { w.start("pause").pause(time.Hour) }
 
-		a.setSettings(limits.Settings{})
+		a.setPause(nil)
 		w.wantLeavingRate(limits.Stopped)
 
-		a.setSettings(limits.Settings{})
+		a.setPause(nil)
 		w.wantRestored()
 	}, withTTL)
 }
@@ -371,7 +371,7 @@ func TestNoLimitWithoutTTL(t *testing.T) {
 		w.wantLeavingRate(unlimited)
 		w.wantAddPeer(4, configured)
 
-		a.setSettings(limits.Settings{})
+		a.setPause(nil)
 		a.exit()
 		w.wantRestored()
 	}, withTTL)
@@ -498,7 +498,7 @@ func TestLiftRefreshesBuckets(t *testing.T) {
 	runInWorld(t, "not after a pause or a speed", func(w *world) {
 		a := w.start("a").tune(60)
 		a.pause(time.Hour)
-		a.setSettings(limits.Settings{})
+		a.setPause(nil)
 		a.exit()
 		w.wantRefresh(refreshes{})
 	}, pdtest.V7_1, pdtest.V8_5)
@@ -602,20 +602,19 @@ func TestStoreLimitV2(t *testing.T) {
 }
 
 func TestStatusNamesTheLimitThatPDHas(t *testing.T) {
-	runInWorld(t, "a pause that never replaced a rate limit", func(w *world) {
-		a := w.start("a").runScaleIn()
-		a.setSettings(limits.Settings{Rate: 5})
+	runInWorld(t, "a cordon that a pause has not replaced", func(w *world) {
+		a := w.start("a").runScaleIn(4)
 
-		w.failAlways("POST /store/1/limit")
+		w.failAlways("POST /store/4/limit")
+		w.pd.DeleteStore(4)
 		w.pd.Silence(2, time.Minute)
 
 		_ = a.Edit(w.Context(), func(r *limits.Record) {
-			r.Edit([]cluster.StoreID{1}, func(s *limits.Settings) { s.Pause = &limits.Pause{Actor: "bob", Until: time.Now().Add(time.Hour)} })
+			r.SetPause([]cluster.StoreID{4}, &limits.Pause{Actor: "bob", Until: time.Now().Add(time.Hour)})
 		})
 
-		const want = "the rate limit of store 1 is still in force, although PD receives no heartbeats from store 2"
-		if got, _ := a.State().StatusOf(1); got.String() != want {
-			w.Errorf("status = %q, want %q", got, want)
+		if got, ok := a.State().StatusOf(4); ok {
+			w.Errorf("PD has no pause, but its status is %q", got)
 		}
 	}, withTTL)
 }

@@ -18,9 +18,6 @@ type Wish struct {
 	Process *ProcessWishes
 }
 
-// lacksProcess reports whether the wish needs a running process, and has none.
-func (w Wish) lacksProcess() bool { return w.Process == nil && w.Cause != Paused }
-
 // Cluster is the state of the cluster that determines which wishes apply.
 type Cluster struct {
 	// Snapshot has the configured limits, without those of ebb.
@@ -34,13 +31,12 @@ type Cluster struct {
 // Priority is a reason to override a wish.
 type Priority string
 
-// The reasons. NoProcess means that no running process maintains the wish. Unsupported means that [CheckSupported]
-// fails, for example because PD was upgraded after the wish was stored.
+// The reasons. Unsupported means that [CheckSupported] fails, for example because PD was upgraded after the wish
+// was stored.
 const (
 	ForRepair   Priority = "repair"
 	ForLowSpace Priority = "low-space"
 	ForScaleIn  Priority = "scale-in"
-	NoProcess   Priority = "no-process"
 	Unsupported Priority = "unsupported"
 )
 
@@ -51,8 +47,8 @@ type Override struct {
 	Reason string
 }
 
-// Desired returns the limits that should be in force, ordered by store. Repairs come first, then pauses, windows and
-// rates, then the relief of full disks and other scale-ins, then cordons, and speed last.
+// Desired returns the limits that should be in force, ordered by store. Repairs come first, then pauses, then the relief
+// of full disks and other scale-ins, then cordons, and speed last.
 func Desired(wishes []Wish, c Cluster) []Limit {
 	desired := make(map[Key]Limit)
 	overrides := c.overrides(wishes)
@@ -105,7 +101,7 @@ func (c Cluster) overrides(wishes []Wish) []*Override {
 
 	isStopped := make(map[cluster.StoreID]bool)
 	for _, w := range wishes {
-		if w.stopsMigration() && !w.lacksProcess() {
+		if w.Cause == Paused {
 			isStopped[w.Store] = true
 		}
 	}
@@ -115,8 +111,6 @@ func (c Cluster) overrides(wishes []Wish) []*Override {
 
 	return lists.Map(wishes, func(w Wish) *Override {
 		switch {
-		case w.lacksProcess():
-			return &Override{NoProcess, "no ebb process is running the scale-in"}
 		case w.IsLowered() && c.Repair != nil:
 			return c.Repair
 		case w.Cause != Cordoned || !c.applies(w):
@@ -149,28 +143,20 @@ func (c Cluster) configuredRate(k Key) float64 {
 	return rate
 }
 
-// wishes returns the limits that the settings and the processes of r request now. r must contain no dead process.
+// wishes returns the limits that the pauses and the processes of r request now. r must contain no dead process.
 func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 	add := func(process *ProcessWishes, id cluster.StoreID, t cluster.LimitType, rate float64, cause Cause, until time.Time) {
 		limit := Limit{Key: Key{id, t}, Rate: rate, Cause: cause, Until: until}
 		wishes = append(wishes, Wish{Limit: limit, Process: process})
 	}
 
-	for _, id := range slices.Sorted(maps.Keys(r.Settings)) {
-		s := r.Settings[id]
+	for _, id := range slices.Sorted(maps.Keys(r.Pauses)) {
 		process, until := r.findFollower(id), now.Add(TTL)
-
-		switch {
-		case s.Pause != nil && process == nil:
-			// No process renews the limit, so its TTL covers the whole pause.
-			add(nil, id, cluster.RemovePeer, Stopped, Paused, s.Pause.Until)
-		case s.Pause != nil:
-			add(process, id, cluster.RemovePeer, Stopped, Paused, until)
-		case !s.Window.IsOpen(now):
-			add(process, id, cluster.RemovePeer, Stopped, WindowClosed, until)
-		case s.Rate > 0:
-			add(process, id, cluster.RemovePeer, s.Rate, RateCapped, until)
+		if process == nil { // nobody renews the limit, so its TTL covers the whole pause
+			until = r.Pauses[id].Until
 		}
+
+		add(process, id, cluster.RemovePeer, Stopped, Paused, until)
 	}
 
 	for i := range r.Processes {

@@ -54,14 +54,11 @@ func TestDesired(t *testing.T) {
 
 	var (
 		pause  = wish(process, Paused, 1, cluster.RemovePeer, Stopped)
-		window = wish(process, WindowClosed, 1, cluster.RemovePeer, Stopped)
-		rate   = wish(process, RateCapped, 1, cluster.RemovePeer, 5)
 		cordon = wish(process, Cordoned, 4, cluster.AddPeer, lowCordonRate)
 		speed  = wish(process, Tuned, 4, cluster.AddPeer, 60)
 
 		pauseWithoutProcess = wish(nil, Paused, 1, cluster.RemovePeer, Stopped)
 		otherPause          = wish(nil, Paused, 7, cluster.RemovePeer, Stopped)
-		otherWindow         = wish(nil, WindowClosed, 7, cluster.RemovePeer, Stopped)
 
 		repair    = func(c *Cluster) { c.Repair = &Override{ForRepair, "a store is down"} }
 		starting  = func(c *Cluster) { c.Starting = []cluster.StoreID{4} }
@@ -89,24 +86,15 @@ func TestDesired(t *testing.T) {
 
 		{name: "a repair overrides a pause", state: repair, wishes: wishes{pause}, want: nil},
 		{name: "a repair overrides a pause without a process", state: repair, wishes: wishes{pauseWithoutProcess}, want: nil},
-		{name: "a repair overrides a window", state: repair, wishes: wishes{window}, want: nil},
-		{name: "a repair overrides a rate", state: repair, wishes: wishes{rate}, want: nil},
 		{name: "a repair overrides a cordon", state: repair, wishes: wishes{cordon}, want: nil},
 		{name: "a repair keeps the speed", state: repair, wishes: wishes{cordon, speed}, want: wishes{speed}},
 
-		{
-			name:   "a pause precedes a window and a rate",
-			state:  healthy,
-			wishes: wishes{rate, pause, window},
-			want:   wishes{pause},
-		},
-		{name: "a window precedes a rate", state: healthy, wishes: wishes{rate, window}, want: wishes{window}},
 		{name: "a cordon precedes the speed", state: healthy, wishes: wishes{speed, cordon}, want: wishes{cordon}},
 		{
 			name:   "limits of different stores are independent",
 			state:  healthy,
-			wishes: wishes{speed, rate},
-			want:   wishes{rate, speed},
+			wishes: wishes{speed, pause},
+			want:   wishes{pause, speed},
 		},
 
 		{
@@ -149,12 +137,6 @@ func TestDesired(t *testing.T) {
 			state:  withOffline(7),
 			wishes: wishes{cordon, otherPause},
 			want:   wishes{cordon, otherPause},
-		},
-		{
-			name:   "a window without a process neither applies nor keeps a cordon",
-			state:  withOffline(7),
-			wishes: wishes{cordon, otherWindow},
-			want:   nil,
 		},
 
 		{

@@ -57,13 +57,13 @@ func (c *Controller) canSet(s *State, l Limit) bool {
 	return c.own.Speed != nil && s.Speed() == c.own.Speed
 }
 
-// isRecordOutdated reports whether the stored record has settings of removed stores, or the wrong processes.
+// isRecordOutdated reports whether the stored record has pauses of removed stores, or the wrong processes.
 func (c *Controller) isRecordOutdated(s *State) bool {
 	if s.Err != nil {
 		return false
 	}
 
-	for id := range s.Settings {
+	for id := range s.Pauses {
 		if s.cluster.Store(id).Gone() {
 			return true
 		}

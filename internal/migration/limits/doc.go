@@ -1,6 +1,6 @@
 // Package limits owns the store limits that ebb changes temporarily, for the whole cluster.
 //
-// A wish is a request for a limit: a pause, a window, a rate, a cordon or a speed. Commands store their wishes in one
+// A wish is a request for a limit: a pause, a cordon or a speed. Commands store their wishes in one
 // [Record], and write no limit themselves. [Desired] turns all wishes and the state of the cluster into limits, and a
 // [Controller] changes the limits in PD that differ. Every process computes the same limits from the same record, so
 // none undoes the writes of another, and none needs a lock. Commands that only read use the same [State].

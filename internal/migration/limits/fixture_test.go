@@ -167,17 +167,15 @@ func (p *process) tune(rate float64) *process {
 	return p
 }
 
-// setSettings replaces the settings of store 1.
-func (p *process) setSettings(settings limits.Settings) {
+// setPause replaces the pause of store 1.
+func (p *process) setPause(pause *limits.Pause) {
 	p.w.Helper()
-	p.w.must(p.Edit(p.w.Context(), func(r *limits.Record) {
-		r.Edit([]cluster.StoreID{1}, func(s *limits.Settings) { *s = settings })
-	}))
+	p.w.must(p.Edit(p.w.Context(), func(r *limits.Record) { r.SetPause([]cluster.StoreID{1}, pause) }))
 }
 
 func (p *process) pause(d time.Duration) {
 	p.w.Helper()
-	p.setSettings(limits.Settings{Pause: &limits.Pause{Until: time.Now().Add(d)}})
+	p.setPause(&limits.Pause{Until: time.Now().Add(d)})
 }
 
 func (p *process) restoreSpeed() { p.w.must(p.Edit(p.w.Context(), (*limits.Record).RestoreSpeed)) }

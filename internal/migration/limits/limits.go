@@ -25,15 +25,13 @@ type Cause string
 
 // The causes.
 const (
-	Paused       Cause = "pause"
-	WindowClosed Cause = "window"
-	RateCapped   Cause = "rate"
-	Cordoned     Cause = "cordon"
-	Tuned        Cause = "speed"
+	Paused   Cause = "pause"
+	Cordoned Cause = "cordon"
+	Tuned    Cause = "speed"
 )
 
 // causes lists the causes, the highest priority first.
-var causes = []Cause{Paused, WindowClosed, RateCapped, Cordoned, Tuned}
+var causes = []Cause{Paused, Cordoned, Tuned}
 
 // Key names one of the two limits of a store.
 type Key struct {
@@ -53,9 +51,6 @@ type Limit struct {
 
 // IsLowered reports whether the limit slows PD down.
 func (l Limit) IsLowered() bool { return l.Cause != Tuned }
-
-// stopsMigration reports whether the limit lets no Region leave a leaving store.
-func (l Limit) stopsMigration() bool { return l.Cause == Paused || l.Cause == WindowClosed }
 
 // ErrNoTTL is returned by [CheckSupported] for a PD on which a lowered limit stays until it is restored.
 var ErrNoTTL = errors.New("store limits cannot expire in this PD version, so ebb lowers none")

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/migration/window"
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -19,9 +18,9 @@ const recordKey = state.Prefix + "limits"
 // Record has all wishes, and the undo record of the limits. The zero value has none. Anyone who can write to PD can
 // forge it, so a stored wish can make ebb lower a limit, but never raise one.
 type Record struct {
-	// Settings are the pauses, windows and rates. They are not part of a job's spec, because they also apply to a
-	// scale-in that tiup has started, and because changing them needs no approval.
-	Settings map[cluster.StoreID]Settings `json:"settings,omitempty"`
+	// Pauses are not part of a job's spec, because they also apply to a scale-in that tiup has started, and because
+	// changing them needs no approval.
+	Pauses map[cluster.StoreID]*Pause `json:"pauses,omitempty"`
 	// Processes are the wishes of running processes.
 	Processes []ProcessWishes `json:"processes,omitempty"`
 	// Starting has the stores that are about to be set Offline, each with the time until which it gets no limit.
@@ -34,21 +33,6 @@ type Record struct {
 	IsInvalid bool `json:"-"`
 }
 
-// Settings specify when and how fast the Regions of one store may leave. The zero value leaves that to PD.
-type Settings struct {
-	Pause  *Pause         `json:"pause,omitempty"`
-	Window *window.Window `json:"window,omitempty"`
-	// Rate is the maximum number of Regions that leave the store per minute; 0 means no cap. PD counts a
-	// Region of up to 20 MiB as 0.2, and a Region of up to 1 MiB as 0 (pkg/core/storelimit/store_limit.go).
-	Rate float64 `json:"rate,omitempty"`
-	// WindowActor and RateActor are who has last changed each of the two, as user@host.
-	WindowActor string `json:"window_actor,omitempty"`
-	RateActor   string `json:"rate_actor,omitempty"`
-}
-
-// MinRate is the lowest rate limit. A slower scale-in could not be distinguished from a stalled one.
-const MinRate = 1
-
 // Pause stops a scale-in until a time.
 type Pause struct {
 	Actor  string    `json:"actor"` // user@host
@@ -56,12 +40,27 @@ type Pause struct {
 	Until  time.Time `json:"until"`
 }
 
+// Describe returns a clause such as "paused by alice@ops until Mon 2026-03-02 18:00", in the zone of now. It returns ""
+// if p is nil.
+func (p *Pause) Describe(now time.Time) string {
+	if p == nil {
+		return ""
+	}
+
+	text := fmt.Sprintf("paused by %s until %s", p.Actor, FormatTime(p.Until, now))
+	if p.Reason != "" {
+		text += " (" + p.Reason + ")"
+	}
+
+	return text
+}
+
 // ProcessWishes has the wishes of one process. They end with it.
 type ProcessWishes struct {
 	// ID identifies the process in the audit log, which shows whether the process is running.
 	ID    string `json:"id"`
 	Actor string `json:"actor"` // user@host
-	// Stores are the leaving and queued stores of the process. Their windows and rates apply.
+	// Stores are the leaving and queued stores of the process. It renews their pauses.
 	Stores []cluster.StoreID `json:"stores,omitempty"`
 	// Cordoned are the stores that should receive no Regions; see [Cordon].
 	Cordoned []cluster.StoreID `json:"cordoned,omitempty"`
@@ -76,9 +75,9 @@ func (r *Record) IsCordonedFor(id cluster.StoreID) bool {
 	})
 }
 
-// Withdraw ends the settings of stores, and takes them out of the processes that follow them.
+// Withdraw ends the pauses of stores, and takes them out of the processes that follow them.
 func (r *Record) Withdraw(ids []cluster.StoreID) {
-	r.Edit(ids, func(s *Settings) { *s = Settings{} })
+	r.SetPause(ids, nil)
 
 	for i, process := range r.Processes {
 		isWithdrawn := func(id cluster.StoreID) bool { return slices.Contains(ids, id) && slices.Contains(process.Stores, id) }
@@ -127,13 +126,6 @@ func (r *Record) Validate(id string) error {
 		return state.ErrKeyMismatch
 	}
 
-	for store, s := range r.Settings {
-		isInRange := s.Rate >= MinRate && s.Rate <= cluster.LimitUnlimited
-		if s.Rate != 0 && !isInRange {
-			return fmt.Errorf("invalid rate %v for store %d", s.Rate, store)
-		}
-	}
-
 	for _, process := range r.Processes {
 		if s := process.Speed; s != nil && s.hasNegativeValue() {
 			return fmt.Errorf("invalid speed %v with the limits %v", s.Speed, s.AddPeer)
@@ -180,22 +172,15 @@ func ReadRecord(ctx context.Context, keys state.Keys, now time.Time) (*Record, e
 	return r, err
 }
 
-// expire deletes the pauses and the entries of Starting that have ended, and then the empty settings.
+// expire deletes the pauses and the entries of Starting that have ended.
 func (r *Record) expire(now time.Time) {
-	for id, s := range r.Settings {
-		if s.Pause != nil && !s.Pause.Until.After(now) {
-			s.Pause = nil
-			r.Settings[id] = s
-		}
-	}
-
-	maps.DeleteFunc(r.Settings, func(_ cluster.StoreID, s Settings) bool { return s.Pause == nil && s.Window == nil && s.Rate == 0 })
+	maps.DeleteFunc(r.Pauses, func(_ cluster.StoreID, p *Pause) bool { return p == nil || !p.Until.After(now) })
 	maps.DeleteFunc(r.Starting, func(_ cluster.StoreID, until time.Time) bool { return !until.After(now) })
 }
 
 // IsEmpty reports whether there is neither a wish nor a limit.
 func (r *Record) IsEmpty() bool {
-	return len(r.Settings)+len(r.Processes)+len(r.Starting)+len(r.Written) == 0
+	return len(r.Pauses)+len(r.Processes)+len(r.Starting)+len(r.Written) == 0
 }
 
 // updateRecord calls edit for the record, and stores the result with compare-and-swap. edit can be called several times.
@@ -218,16 +203,14 @@ func updateRecord(ctx context.Context, keys state.Keys, now time.Time, edit func
 	})
 }
 
-// Edit calls edit for the settings of each of the stores.
-func (r *Record) Edit(stores []cluster.StoreID, edit func(*Settings)) {
-	if r.Settings == nil {
-		r.Settings = make(map[cluster.StoreID]Settings)
+// SetPause replaces the pauses of stores. A nil pause ends them.
+func (r *Record) SetPause(stores []cluster.StoreID, pause *Pause) {
+	if r.Pauses == nil {
+		r.Pauses = make(map[cluster.StoreID]*Pause)
 	}
 
 	for _, id := range stores {
-		s := r.Settings[id]
-		edit(&s)
-		r.Settings[id] = s
+		r.Pauses[id] = pause // expire deletes a nil entry
 	}
 }
 
@@ -252,32 +235,4 @@ func (r *Record) findWritten(k Key) *Written {
 func (r *Record) putWritten(w Written) {
 	w.Nonce = rand.Uint32()
 	r.Written = append(slices.DeleteFunc(r.Written, func(other Written) bool { return other.Key == w.Key }), w)
-}
-
-// IsPaused reports whether a pause or a closed window forbids Regions to leave now.
-func (s Settings) IsPaused(now time.Time) bool { return s.Pause != nil || !s.Window.IsOpen(now) }
-
-// DescribePause returns the reason for [Settings.IsPaused], as in "paused by alice@ops until Mon 2026-03-02 18:00".
-// It returns "" if Regions may leave.
-func (s Settings) DescribePause(now time.Time) string {
-	switch {
-	case s.Pause != nil && s.Pause.Reason != "":
-		return fmt.Sprintf("paused by %s until %s (%s)", s.Pause.Actor, FormatTime(s.Pause.Until, now), s.Pause.Reason)
-	case s.Pause != nil:
-		return fmt.Sprintf("paused by %s until %s", s.Pause.Actor, FormatTime(s.Pause.Until, now))
-	case !s.Window.IsOpen(now):
-		opens, _ := s.Window.Next(now)
-		return fmt.Sprintf("paused until its window opens at %s", FormatTime(opens, now))
-	}
-
-	return ""
-}
-
-// Finish returns when a migration that needs the duration work will end, given the pause and the window.
-func (s Settings) Finish(now time.Time, work time.Duration) time.Time {
-	if s.Pause != nil {
-		now = s.Pause.Until
-	}
-
-	return s.Window.Finish(now, work)
 }

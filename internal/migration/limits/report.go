@@ -8,17 +8,6 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// kinds has the noun for each cause of a lowered limit.
-var kinds = map[Cause]movement.LimitKind{
-	Paused:       movement.PauseLimit,
-	WindowClosed: movement.WindowLimit,
-	RateCapped:   movement.RateLimit,
-	Cordoned:     movement.CordonLimit,
-}
-
-// Noun returns the name of the cause of a lowered limit, such as "rate limit".
-func (c Cause) Noun() string { return string(kinds[c]) }
-
 // OwnLimits returns the lowered limits that PD has, as evidence for a diagnosis.
 func (s *State) OwnLimits() (all []movement.OwnLimit) {
 	for _, status := range s.Statuses() {
@@ -27,7 +16,7 @@ func (s *State) OwnLimits() (all []movement.OwnLimit) {
 		}
 
 		all = append(all, movement.OwnLimit{
-			Kind:       kinds[status.Cause],
+			Kind:       movement.LimitKind(status.Cause),
 			Stores:     status.Stores,
 			Actor:      status.Actor,
 			IsBlocking: status.Effect == Blocking,
@@ -47,18 +36,9 @@ func (s *State) Forecast(leaving []cluster.StoreID) (sentences []string) {
 	}
 
 	after := s.withOfflineStores(leaving)
-	isLeaving := func(id cluster.StoreID) bool { return slices.Contains(leaving, id) }
 
 	for _, status := range s.Statuses() {
-		text := status.String()
-
-		// If the limit only lacks a process, this command may become that process, and keep the limit.
-		mayTakeOver := status.YieldsTo == NoProcess && slices.ContainsFunc(status.Stores, isLeaving)
-		if !mayTakeOver {
-			text += describeChange(status, after)
-		}
-
-		sentences = append(sentences, text)
+		sentences = append(sentences, status.String()+describeChange(status, after))
 	}
 
 	return sentences
@@ -116,19 +96,19 @@ type EffectiveLimit struct {
 	// Rate and Configured are in peers a minute. 100,000,000 means unlimited.
 	Rate       float64 `json:"rate"`
 	Configured float64 `json:"configured"`
-	// Cause is pause, window, rate, cordon or speed. It is omitted unless ebb has changed the limit.
+	// Cause is pause, cordon or speed. It is omitted unless ebb has changed the limit.
 	Cause Cause `json:"cause,omitempty"`
 	// Actor is who has changed the limit with ebb, as user@host. It is omitted if that is no longer known.
 	Actor string `json:"actor,omitempty"`
 }
 
-// StoreLimits are the limits of one store, and its settings, which need not be in force.
+// StoreLimits are the limits of one store, and its pause, which need not be in force.
 type StoreLimits struct {
 	ID         cluster.StoreID `json:"store_id"`
 	Address    string          `json:"address"`
 	AddPeer    EffectiveLimit  `json:"add_peer"`
 	RemovePeer EffectiveLimit  `json:"remove_peer"`
-	Settings
+	Pause      *Pause          `json:"pause,omitempty"`
 }
 
 // ListStores returns the limits of all stores of a snapshot that are not Tombstone. temporary are the limits with
@@ -159,20 +139,16 @@ func (s *State) ListStores(snap *cluster.Snapshot, temporary cluster.StoreLimits
 			Address:    store.Address,
 			AddPeer:    effective(Key{store.ID, cluster.AddPeer}),
 			RemovePeer: effective(Key{store.ID, cluster.RemovePeer}),
-			Settings:   s.Settings[store.ID],
+			Pause:      s.Pauses[store.ID],
 		}
 	})
 }
 
 // findActor returns who has requested a limit, or "" if the record no longer has the wish.
 func (s *State) findActor(l Limit) string {
-	switch settings := s.Settings[l.Store]; l.Cause {
+	switch l.Cause {
 	case Paused:
-		return valueOrZero(settings.Pause).Actor
-	case WindowClosed:
-		return settings.WindowActor
-	case RateCapped:
-		return settings.RateActor
+		return valueOrZero(s.Pauses[l.Store]).Actor
 	case Tuned:
 		return valueOrZero(s.Speed()).Actor
 	}

@@ -208,7 +208,7 @@ func (s *State) IsSpeedInForce() bool {
 	return len(desired) == len(inForce)
 }
 
-// EffectiveLimits returns a copy of PD's limits with the speed, the rate limits and the cordons applied.
+// EffectiveLimits returns a copy of PD's limits with the speed and the cordons applied.
 //
 // A paused store gets the limit that applies after the pause, so that a forecast measures the remaining work. A cordoned
 // store keeps its configured limit and is marked as a last resort, because ebb opens it for the Regions that need it.
@@ -224,30 +224,21 @@ func (s *State) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits 
 			limits[w.Store] = s.cluster.LimitOf(s.cluster.Store(w.Store))
 		}
 
-		switch capped := s.Settings[w.Store].Rate; {
-		case w.Type == cluster.AddPeer && w.IsLowered():
-			limit := limits[w.Store]
-			limit.LastResort = true
-			limits[w.Store] = limit
-		case w.Type == cluster.AddPeer:
-			setRate(limits, w.Key, w.Rate)
-		case w.IsLowered() && capped > 0:
-			setRate(limits, w.Key, capped)
+		if w.Type != cluster.AddPeer {
+			continue
 		}
+
+		limit := limits[w.Store]
+		if w.IsLowered() {
+			limit.LastResort = true
+		} else {
+			limit.AddPeer = w.Rate
+		}
+
+		limits[w.Store] = limit
 	}
 
 	return limits
-}
-
-func setRate(limits cluster.StoreLimits, k Key, rate float64) {
-	limit := limits[k.Store]
-	if k.Type == cluster.AddPeer {
-		limit.AddPeer = rate
-	} else {
-		limit.RemovePeer = rate
-	}
-
-	limits[k.Store] = limit
 }
 
 // Effect is the state of a lowered limit in PD, compared with its wish.
@@ -263,14 +254,14 @@ const (
 	Unknown    Effect = "unknown"     // PD could not be read
 )
 
-// Status describes a pause, a window, a rate or a cordon of some stores.
+// Status describes a pause or a cordon of some stores.
 type Status struct {
-	// Cause is pause, window, rate or cordon.
+	// Cause is pause or cordon.
 	Cause  Cause             `json:"cause"`
 	Stores []cluster.StoreID `json:"stores"`
 	// Effect is in-force, overridden, not-applied, blocking, left-over or unknown.
 	Effect Effect `json:"effect"`
-	// YieldsTo is repair, low-space, scale-in, no-process or unsupported if the limit is overridden or blocking.
+	// YieldsTo is repair, low-space, scale-in or unsupported if the limit is overridden or blocking.
 	YieldsTo Priority `json:"yields_to,omitempty"`
 	// Reason explains each effect other than in-force.
 	Reason string `json:"reason,omitempty"`
@@ -351,29 +342,22 @@ func (s *State) statusOfOverridden(w Wish, override *Override) Status {
 		status.Cause, status.Actor = have.Cause, ""
 	}
 
-	switch {
-	case override.Priority == NoProcess:
-		status.Effect = LeftOver
-	case s.isDesired(w.Key):
-		// Another wish for the same limit is not overridden.
+	if s.isDesired(w.Key) { // another wish for the same limit is not overridden
 		return Status{Cause: status.Cause, Actor: status.Actor, Effect: InForce}
-	default:
-		status.Effect = Blocking
 	}
+
+	status.Effect = Blocking
 
 	return status
 }
 
-// actorOf returns who has paused or cordoned a store, or "" for other wishes.
+// actorOf returns who has requested a lowered limit.
 func (s *State) actorOf(w Wish) string {
-	switch w.Cause {
-	case Paused:
-		return s.Settings[w.Store].Pause.Actor
-	case Cordoned:
-		return w.Process.Actor
+	if w.Cause == Paused {
+		return s.Pauses[w.Store].Actor
 	}
 
-	return ""
+	return w.Process.Actor
 }
 
 // IsUnwanted reports whether PD has the limit although it should not.
@@ -388,7 +372,7 @@ func (s Status) IsSameLimit(other Status) bool {
 
 // String returns a sentence without a final period.
 func (s Status) String() string {
-	subject := fmt.Sprintf("the %s of %s", kinds[s.Cause], cluster.StoresText(s.Stores))
+	subject := fmt.Sprintf("the %s of %s", s.Cause, cluster.StoresText(s.Stores))
 
 	if s.Actor != "" {
 		subject += " by " + s.Actor

@@ -64,7 +64,7 @@ func (c *Controller) recordLimits(ctx context.Context, s *State, lifted, toSet [
 		c.mergeOwnWishes(r, s.dead, s.Now)
 
 		if s.Err == nil {
-			maps.DeleteFunc(r.Settings, func(id cluster.StoreID, _ Settings) bool { return s.cluster.Store(id).Gone() })
+			maps.DeleteFunc(r.Pauses, func(id cluster.StoreID, _ *Pause) bool { return s.cluster.Store(id).Gone() })
 		}
 
 		// An entry that another process has replaced meanwhile stays.

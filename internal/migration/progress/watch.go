@@ -53,7 +53,7 @@ type Event struct {
 // Event types that callers act on.
 const (
 	EventProgress = "progress" // sent on every update while the store is leaving
-	EventPaused   = "paused"   // a pause or a closed window stops the migration
+	EventPaused   = "paused"   // a pause stops the migration
 	EventResumed  = "resumed"  // it no longer does
 	EventStalled  = "stalled"  // Regions have stopped leaving the store
 	EventMoving   = "moving"   // Regions are leaving the store again
@@ -64,8 +64,8 @@ const (
 
 // A Watch tracks the progress of leaving stores. It is not safe for concurrent use.
 type Watch struct {
-	// Schedules has the pauses and windows of the stores.
-	Schedules map[cluster.StoreID]movement.Restriction
+	// Pauses is the result of [limits.State.PauseReasons].
+	Pauses map[cluster.StoreID]string
 	// Limits reports whether the limits that ebb has lowered in the cluster are in force.
 	Limits []limits.Status
 	Stores []StoreWatch
@@ -165,7 +165,6 @@ func (w *Watch) DiscardEstimates() {
 func (s *StoreWatch) discardEstimates() {
 	s.Movement.PerSecond = 0
 	s.Movement.TimeLeft, s.Movement.IsMinimum = 0, false
-	s.Movement.FinishAt = time.Time{}
 }
 
 // Headline summarizes the migration in one line, including the cause of a stall.
@@ -221,7 +220,7 @@ func (w *Watch) Update(ctx context.Context, pd change.PDClient, snap *cluster.Sn
 		case store.State == cluster.Up:
 			s.Phase = PhaseUpAgain
 		default:
-			s.measure(w.Report, w.Schedules[s.ID], now, !before.seen)
+			s.measure(w.Report, w.Pauses[s.ID], now, !before.seen)
 
 			if s.Movement.MayBeAdvancing() && !before.IsStalled() { // only a Region that leaves ends a stall
 				running, _ := pd.Operators(ctx) // without them, the store counts as stalled
@@ -299,7 +298,7 @@ func (s *StoreWatch) finish(ctx context.Context, pd change.PDClient, snap *clust
 }
 
 // measure updates the migration rate. The first call seeds the history from the diagnosis.
-func (s *StoreWatch) measure(r *diagnose.Report, schedule movement.Restriction, now time.Time, first bool) {
+func (s *StoreWatch) measure(r *diagnose.Report, pauseReason string, now time.Time, first bool) {
 	if first {
 		s.InitialRegions = max(s.InitialRegions, s.Regions)
 
@@ -316,7 +315,7 @@ func (s *StoreWatch) measure(r *diagnose.Report, schedule movement.Restriction, 
 		s.MayDropPeers = s.MayDropPeers || r.Forecast.DroppedPeers > 0
 	}
 
-	if schedule.PauseReason != "" { // the time of a pause must not count as a stall afterwards
+	if pauseReason != "" { // the time of a pause must not count as a stall afterwards
 		s.track = movement.Track{}
 	}
 
@@ -324,7 +323,7 @@ func (s *StoreWatch) measure(r *diagnose.Report, schedule movement.Restriction, 
 
 	work := s.perRegion * time.Duration(s.Regions)
 	s.track = s.track.With(now, s.Regions)
-	s.Movement = s.track.Movement(s.ID, work).Under(schedule, work, s.unlimited)
+	s.Movement = s.track.Movement(s.ID, work).WithPause(pauseReason, work, s.unlimited)
 }
 
 // describeTransition returns the event type and text for a state change since the previous update. kind is

@@ -153,7 +153,7 @@ func scaleInProgress(ctx context.Context, sess *session.Session, own *limits.Sta
 
 	if nodes := sess.LeavingNodes(); len(nodes) > 0 {
 		w.Stores = sampling.StoreWatches(ctx, sess, nodes)
-		w.Schedules, w.Limits = own.Schedules(), own.Statuses()
+		w.Pauses, w.Limits = own.PauseReasons(), own.Statuses()
 
 		opts := diagnose.CollectOptions{Stores: session.StoreIDs(nodes), SkipsRegions: !loss.IsQuickToCount(sess.Snap)}
 		w.Report, _ = evidence.Diagnose(ctx, sess, sess.Snap, opts) // nil if it cannot be read

@@ -19,19 +19,14 @@ import (
 	"ebb/topology"
 )
 
-// Collect gathers the input of a diagnosis from PD, the hosts, TiDB and the topology. The store limits are those
-// that PD would have without the ignored settings.
-func Collect(
-	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, opts diagnose.CollectOptions, ignored ...limits.Setting,
-) (*diagnose.Evidence, error) {
+// Collect gathers the input of a diagnosis from PD, the hosts, TiDB and the topology.
+func Collect(ctx context.Context, sess *session.Session, snap *cluster.Snapshot, opts diagnose.CollectOptions) (*diagnose.Evidence, error) {
 	var own *limits.State
 
 	opts.Sleep = sess.Env.Sleep
 	opts.Limits = func() (cluster.StoreLimits, []movement.OwnLimit, error) {
 		own = sess.Limits(ctx, snap)
-		kept := own.Without(ignored)
-
-		return kept.EffectiveLimits(snap.Limits), kept.OwnLimits(), own.Err
+		return own.EffectiveLimits(snap.Limits), own.OwnLimits(), own.Err
 	}
 
 	if begun := cluster.LeavingStores(snap); len(begun) > 0 {
@@ -58,7 +53,7 @@ func Collect(
 	ev.Hosts = hosts
 	ev.Unwritable, ev.WriteTimeouts = members.Unwritable, members.TimedOut
 	ev.Components = <-components
-	ev.Schedules = own.Schedules()
+	ev.Pauses = own.PauseReasons()
 	ev.Tuned = own.Speed().IsAboveDefault()
 	ev.Restored = sess.IsAwaitingResume(ctx, snap)
 	Describe(ctx, sess, ev)

@@ -62,9 +62,9 @@ type StoreView struct {
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// ApprovalEnded is set if the store of a force-remove has sent a heartbeat since its approval.
 	ApprovalEnded bool `json:"approval_ended,omitempty"`
-	// Throttle contains the pause, the window and the rate limit of the store.
-	Throttle limits.Settings `json:"pace,omitzero"`
-	// Limit reports whether the pause, the closed window or the rate limit of a leaving store is in force.
+	// Pause is omitted unless the store is paused.
+	Pause *limits.Pause `json:"pause,omitempty"`
+	// Limit reports whether the pause of a leaving store is in force.
 	Limit *limits.Status `json:"limit,omitempty"`
 }
 
@@ -232,14 +232,14 @@ func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec, hasSuccessor bo
 }
 
 func (s *StoreView) describeLimit(own *limits.State) {
-	s.Throttle = own.Settings[s.ID]
+	s.Pause = own.Pauses[s.ID]
 
 	if status, ok := own.StatusOf(s.ID); ok {
 		s.Limit = &status
 	}
 
 	if s.Phase == job.Pending {
-		s.WaitingFor = cmp.Or(s.Throttle.DescribePause(own.Now), s.WaitingFor)
+		s.WaitingFor = cmp.Or(s.Pause.Describe(own.Now), s.WaitingFor)
 	} else {
 		s.WaitingFor = cmp.Or(own.DescribeStop(s.ID), s.WaitingFor)
 	}

@@ -21,7 +21,7 @@ type Measurement struct {
 	Latency time.Duration `json:"write_latency_ns,omitempty"`
 	// Gap is set if ebb was not watching just before this sample.
 	Gap bool `json:"gap_before,omitempty"`
-	// Paused is set if a pause or a closed window had stopped the migration.
+	// Paused is set if a pause had stopped the migration.
 	Paused bool `json:"paused,omitempty"`
 }
 

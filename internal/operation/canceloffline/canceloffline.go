@@ -349,13 +349,13 @@ func (c *canceller) replan(ctx context.Context, p *reconcile.Pass) (*change.Plan
 	return c.plan(ctx, p, jobs, undoRecords), nil
 }
 
-// planUnthrottle adds a step that ends the pause, the window, the rate limit and the cordon of stores, if they have any.
+// planUnthrottle adds a step that ends the pause and the cordon of stores, if they have any.
 func planUnthrottle(ctx context.Context, plan *change.Plan, p *reconcile.Pass, ids []cluster.StoreID) {
 	record, _ := limits.ReadRecord(ctx, p.Session.State, p.Session.Now()) // a cancellation also works without etcd
 	isTheirs := func(w limits.Written) bool { return w.IsLowered() && slices.Contains(ids, w.Store) }
-	hasSettings := func(id cluster.StoreID) bool { return record.Settings[id] != limits.Settings{} }
+	isPaused := func(id cluster.StoreID) bool { return record.Pauses[id] != nil }
 
-	hasLimits := slices.ContainsFunc(record.Written, isTheirs) || slices.ContainsFunc(ids, hasSettings)
+	hasLimits := slices.ContainsFunc(record.Written, isTheirs) || slices.ContainsFunc(ids, isPaused)
 	if !hasLimits && !slices.ContainsFunc(ids, record.IsCordonedFor) {
 		return
 	}

@@ -23,7 +23,7 @@ func TestNeedsCordon(t *testing.T) {
 	drained := reconcile.Store{ID: 4, Phase: job.Tombstone}
 
 	targets := job.Spec{To: ids{9}}
-	s := Throttler{record: &limits.Record{Settings: map[cluster.StoreID]limits.Settings{2: {Pause: new(limits.Pause)}}}}
+	s := Throttler{record: &limits.Record{Pauses: map[cluster.StoreID]*limits.Pause{2: {}}}}
 
 	for _, test := range []struct {
 		name      string

@@ -205,21 +205,14 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, latest *cluste
 
 // observeLimits takes ebb's own store limits into account.
 func (m *Monitor) observeLimits(own *limits.State) {
-	before := m.watch.Schedules
-	m.watch.Schedules, m.watch.Limits = own.Schedules(), own.Statuses()
-
-	for id, s := range m.watch.Schedules {
-		if s.Rate != before[id].Rate { // the remaining time depends on the cap
-			m.requestDiagnosis()
-		}
-	}
+	m.watch.Pauses, m.watch.Limits = own.PauseReasons(), own.Statuses()
 
 	raised := make(map[limits.Key]float64)
 	for _, l := range lists.Without(own.InForce(), limits.Limit.IsLowered) {
 		raised[l.Key] = l.Rate
 	}
 
-	if !maps.Equal(raised, m.raised) { // the remaining time also depends on the speed
+	if !maps.Equal(raised, m.raised) { // the remaining time depends on the speed
 		m.raised = raised
 		m.requestDiagnosis()
 	}

@@ -11,7 +11,6 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
-	"ebb/internal/migration/window"
 	"ebb/internal/plan/change"
 	"ebb/internal/testing/clustertest"
 	"ebb/internal/testing/plantest"
@@ -22,32 +21,21 @@ import (
 type ids = []cluster.StoreID
 
 func TestMayStart(t *testing.T) {
-	night, err := window.Parse("01:00-05:00 UTC")
-	if err != nil {
-		t.Fatal(err)
+	paused := func(id cluster.StoreID) *limits.Record {
+		return &limits.Record{Pauses: map[cluster.StoreID]*limits.Pause{id: {}}}
 	}
-
-	record := func(id cluster.StoreID, s limits.Settings) *limits.Record {
-		return &limits.Record{Settings: map[cluster.StoreID]limits.Settings{id: s}}
-	}
-	paused := limits.Settings{Pause: new(limits.Pause)}
-	atNight := record(5, limits.Settings{Window: night})
-	opens := time.Date(2026, time.March, 2, 1, 0, 0, 0, time.UTC)
 
 	for _, test := range []struct {
 		name      string
 		throttler Throttler
 		want      bool
 	}{
-		{"the settings were not read", Throttler{}, false},
-		{"no settings", Throttler{record: new(limits.Record)}, true},
-		{"paused", Throttler{record: record(5, paused)}, false},
-		{"another store is paused", Throttler{record: record(6, paused)}, true},
-		{"before the window", Throttler{record: atNight, readAt: opens.Add(-time.Second)}, false},
-		{"the window opens", Throttler{record: atNight, readAt: opens}, true},
-		{"the window closes", Throttler{record: atNight, readAt: opens.Add(4 * time.Hour)}, false},
-		{"a removal of dead stores needs no settings", Throttler{removesDeadStores: true}, true},
-		{"a removal of dead stores ignores a pause", Throttler{removesDeadStores: true, record: record(5, paused)}, true},
+		{"the pauses were not read", Throttler{}, false},
+		{"no pause", Throttler{record: new(limits.Record)}, true},
+		{"paused", Throttler{record: paused(5)}, false},
+		{"another store is paused", Throttler{record: paused(6)}, true},
+		{"a removal of dead stores needs no record", Throttler{removesDeadStores: true}, true},
+		{"a removal of dead stores ignores a pause", Throttler{removesDeadStores: true, record: paused(5)}, true},
 	} {
 		if got := test.throttler.MayStart(reconcile.Store{ID: 5}); got != test.want {
 			t.Errorf("%s: got %v, want %v", test.name, got, test.want)

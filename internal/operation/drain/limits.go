@@ -35,19 +35,19 @@ type Throttler struct {
 }
 
 // NewThrottler returns a throttler for the stores that a monitor follows.
-// A removal of dead stores waits for no window and no pause.
+// A removal of dead stores waits for no pause.
 func NewThrottler(monitor *Monitor, removesDeadStores bool) *Throttler {
 	return &Throttler{monitor: monitor, removesDeadStores: removesDeadStores}
 }
 
 // MayStart reports whether a queued store may be set Offline.
-// Only a removal of dead stores may start before the settings have been read.
+// Only a removal of dead stores may start before the pauses have been read.
 func (t *Throttler) MayStart(store reconcile.Store) bool {
 	if t.removesDeadStores {
 		return true
 	}
 
-	return t.record != nil && !t.record.Settings[store.ID].IsPaused(t.readAt)
+	return t.record != nil && t.record.Pauses[store.ID] == nil
 }
 
 // queuedStores returns the stores that are Up and waiting to start.
@@ -58,7 +58,7 @@ func queuedStores(stores reconcile.Stores) reconcile.Stores {
 // Task returns the task that requests the limits of the scale-in. It must precede the task that starts stores.
 func (t *Throttler) Task() reconcile.Task {
 	return reconcile.Task{
-		Name: "schedule",
+		Name: "request-limits",
 		Mode: reconcile.Optional,
 		Due:  func(stores reconcile.Stores) reconcile.Stores { return stores },
 		Run:  t.run,
@@ -96,9 +96,9 @@ func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 	case t.record == nil:
 		return reconcile.Wait(limits.Interval)
 	case len(paused) > 0:
-		p.Session.Env.ProgressOnce("%s is queued, and %s", paused[0], t.record.Settings[paused[0].ID].DescribePause(t.readAt))
+		p.Session.Env.ProgressOnce("%s is queued, and %s", paused[0], t.record.Pauses[paused[0].ID].Describe(t.readAt))
 		return reconcile.Wait(limits.Interval)
-	case len(t.record.Settings) > 0, len(cordoned) > 0:
+	case len(t.record.Pauses) > 0, len(cordoned) > 0:
 		return reconcile.Done().After(limits.Interval)
 	}
 

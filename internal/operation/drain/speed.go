@@ -237,7 +237,7 @@ func (t *Tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
 	isWishInForce := t.wish != nil && own.Speed() == t.wish && own.IsSpeedInForce()
 
 	if isWishInForce && t.why != "" {
-		p.Report(reconcile.SpeedChanged{Times: speed, Why: t.why + describeLowered(own)})
+		p.Report(reconcile.SpeedChanged{Times: speed, Why: t.why + describePauses(own)})
 		t.why = ""
 	}
 }
@@ -248,14 +248,14 @@ func (t *Tuner) stop(ctx context.Context, p *reconcile.Pass, why string) {
 
 	err := p.Wish(ctx, func(run *limits.ProcessWishes) { run.Speed = nil })
 	if err == nil && (t.wish.IsAboveDefault() || p.LimitController().IsSpeedRestored()) {
-		p.Report(reconcile.SpeedChanged{Times: 1, Why: why + describeLowered(p.Limits(ctx))})
+		p.Report(reconcile.SpeedChanged{Times: 1, Why: why + describePauses(p.Limits(ctx))})
 	}
 }
 
-// describeLowered returns a clause for each pause, window and rate limit that is in force, because no speed overrides them.
-func describeLowered(own *limits.State) (clauses string) {
+// describePauses returns a clause for each pause that is in force, because no speed overrides it.
+func describePauses(own *limits.State) (clauses string) {
 	for _, status := range own.Statuses() {
-		if status.Effect == limits.InForce && status.Cause != limits.Cordoned {
+		if status.Effect == limits.InForce && status.Cause == limits.Paused {
 			clauses += "; " + status.String()
 		}
 	}

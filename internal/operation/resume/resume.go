@@ -256,7 +256,7 @@ func (s *selection) selectPauses(stores []cluster.Store, expired []cluster.Store
 	for _, store := range stores {
 		isInJob := slices.ContainsFunc(selected, func(j *job.Job) bool { return j.Spec.Store(store.ID, "") != nil })
 		isSelected := (opts.JobID == "" || isInJob) && (len(opts.Names) == 0 || slices.Contains(s.named, store.ID))
-		isPaused := s.own.Settings[store.ID].Pause != nil || slices.Contains(expired, store.ID)
+		isPaused := s.own.Pauses[store.ID] != nil || slices.Contains(expired, store.ID)
 
 		if isSelected && !store.Gone() && isPaused {
 			s.paused = append(s.paused, store.ID)
@@ -340,7 +340,7 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 		err = runJob(ctx, r, s.idle[0].ID, opts)
 	}
 
-	stopped := fmt.Errorf("the pause has ended, but no process is running job %s, so no window or rate limit applies", s.idle[0].ID)
+	stopped := fmt.Errorf("the pause has ended, but no process is running job %s", s.idle[0].ID)
 
 	switch kind := failure.KindOf(err); {
 	case err == nil, r.IsDryRun(), kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
@@ -363,9 +363,9 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 		plan.Findings = append(plan.Findings, finding.Finding{Name: name, Result: finding.Note, Summary: text})
 	}
 
-	unexpired := lists.Where(s.paused, func(id cluster.StoreID) bool { return s.own.Settings[id].Pause != nil })
+	unexpired := lists.Where(s.paused, func(id cluster.StoreID) bool { return s.own.Pauses[id] != nil })
 
-	for _, ids := range lists.Groups(unexpired, func(id cluster.StoreID) string { return s.own.Settings[id].DescribePause(s.own.Now) }) {
+	for _, ids := range lists.Groups(unexpired, func(id cluster.StoreID) string { return s.own.Pauses[id].Describe(s.own.Now) }) {
 		note("pause", s.describePause(ids))
 	}
 
@@ -381,7 +381,7 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 			plan.Findings = append(plan.Findings, finding.Finding{
 				Name:        "job",
 				Result:      finding.Warning,
-				Summary:     fmt.Sprintf("this command will not run job %s, because it is one of several; no window or rate limit applies without a process", j.ID),
+				Summary:     fmt.Sprintf("this command will not run job %s, because it is one of several", j.ID),
 				Remediation: s.jobs.ContinueCommand(j, sess.ClusterArgs).Advice(),
 			})
 		}
@@ -394,9 +394,7 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 		Text: "end the pause of " + cluster.StoresText(s.paused),
 		Undo: advice.Pause.On(sess.ClusterArgs, s.paused...).Advice(),
 		Do: func(ctx context.Context) (string, error) {
-			return "", r.LimitController().Edit(ctx, func(record *limits.Record) {
-				record.Edit(s.paused, func(settings *limits.Settings) { settings.Pause = nil })
-			})
+			return "", r.LimitController().Edit(ctx, func(record *limits.Record) { record.SetPause(s.paused, nil) })
 		},
 	})
 
@@ -410,7 +408,7 @@ func (s *selection) checkSamePauses(ctx context.Context, sess *session.Session) 
 	record, err := limits.ReadRecord(ctx, sess.State, s.own.Now)
 
 	for _, id := range s.paused {
-		if hold := record.Settings[id].DescribePause(s.own.Now); record.Settings[id].Pause != nil && hold != s.own.Settings[id].DescribePause(s.own.Now) {
+		if hold := record.Pauses[id].Describe(s.own.Now); hold != "" && hold != s.own.Pauses[id].Describe(s.own.Now) {
 			return &change.ClusterChangedError{Command: change.OpResume, Changes: []string{fmt.Sprintf("store %d is now %s", id, hold)}}
 		}
 	}
@@ -420,7 +418,7 @@ func (s *selection) checkSamePauses(ctx context.Context, sess *session.Session) 
 
 // describePause returns a sentence about stores that have the same pause.
 func (s *selection) describePause(ids []cluster.StoreID) string {
-	return cluster.StoresText(ids) + humanize.PluralWord(len(ids), " is ", " are ") + s.own.Settings[ids[0]].DescribePause(s.own.Now)
+	return cluster.StoresText(ids) + humanize.PluralWord(len(ids), " is ", " are ") + s.own.Pauses[ids[0]].Describe(s.own.Now)
 }
 
 func describeRun(run state.Operation) string { return run.Actor + " is running job " + run.Job }

@@ -36,8 +36,6 @@ func newSelection(named ids, jobs ...*job.Job) *selection {
 }
 
 func TestSelectPauses(t *testing.T) {
-	paused := limits.Settings{Pause: new(limits.Pause)}
-
 	for _, test := range []struct {
 		name                 string
 		jobID                string
@@ -51,7 +49,7 @@ func TestSelectPauses(t *testing.T) {
 		{name: "named store outside the job", jobID: "a", named: ids{2}},
 	} {
 		s := newSelection(test.named, newJob(3))
-		s.own.Settings = map[cluster.StoreID]limits.Settings{1: {Rate: 5}, 2: paused, 3: paused, 4: paused}
+		s.own.Pauses = map[cluster.StoreID]*limits.Pause{2: {}, 3: {}, 4: {}}
 		s.selectPauses(stores, test.expired, s.jobs.All, Options{JobID: test.jobID, Names: lists.Map(test.named, cluster.StoreID.String)})
 
 		if got := s.paused; !slices.Equal(got, test.want) {

@@ -82,11 +82,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		laterRefusal = postponeRefusals(offline.Plan)
 	}
 
-	if o.Schedule.IsRestrictive() {
-		requireCanLower(offline.Plan, p.Session.Snap)
-	}
-
-	if (o.Schedule.IsRestrictive() || len(o.targets(p.Session.Snap)) > 0) && offline.Plan.Err() == nil {
+	if len(o.targets(p.Session.Snap)) > 0 && offline.Plan.Err() == nil {
 		offline.Plan.Findings = append(offline.Plan.Findings, throttle.WarnIfSuspended(ctx, p.Session)...)
 	}
 
@@ -94,7 +90,6 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	confirmation.Spec = o.spec(all)
 	confirmation.LaterRefusal = laterRefusal
 	confirmation.Leaving = all.IDs()
-	confirmation.Terms = []string{o.Schedule.Describe()}
 	confirmation.HasStarted = !slices.ContainsFunc(all, reconcile.Store.IsUp)
 	confirmation.Plan.View.HasStarted = confirmation.HasStarted
 	confirmation.Plan.View.WithoutEbb = o.monitor.WithoutEbb
@@ -105,8 +100,10 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		}
 	}
 
-	isScheduled := o.addSchedule(ctx, p, confirmation, leaving)
-	if o.startsNow(leaving, isScheduled) && !startsSeparately {
+	confirmation.Plan.View.Targets = o.describeTargets(p.Session, confirmation.Plan, leaving)
+
+	isPaused := o.addPause(ctx, p.Session, confirmation.Plan, leaving)
+	if o.startsNow(leaving, isPaused) && !startsSeparately {
 		confirmation.Change = offline
 	}
 
@@ -141,13 +138,13 @@ func postponeRefusals(plan *change.Plan) error {
 func (o *operation) isQueue(leaving reconcile.Stores) bool { return o.OneByOne && len(leaving) > 1 }
 
 // startsNow reports whether the stores leave right after the approval. Otherwise the task set-offline starts them,
-// after the limits are lowered and the window is checked. isScheduled is set if a store has a window or a pause.
-func (o *operation) startsNow(leaving reconcile.Stores, isScheduled bool) bool {
+// after the limits are lowered and the pause has ended. isPaused is set if a store has a pause.
+func (o *operation) startsNow(leaving reconcile.Stores, isPaused bool) bool {
 	if o.Target == job.Offline { // the command lowers no limit, and waits only for a store that may not start yet
-		return !isScheduled || !slices.ContainsFunc(leaving, reconcile.Store.IsUp)
+		return !isPaused || !slices.ContainsFunc(leaving, reconcile.Store.IsUp)
 	}
 
-	return !isScheduled && !o.isQueue(leaving) && !o.lowersLimits()
+	return !isPaused && !o.isQueue(leaving) && len(o.To) == 0
 }
 
 // spec returns the desired state that the options describe.
@@ -186,11 +183,6 @@ func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *r
 		plan.Findings = lists.Without(plan.Findings, func(f finding.Finding) bool { return f.Variant == check.VariantDestroyed })
 		plan.View.IsSpeedOnly = true
 		question = "Speed up the scale-in"
-
-		if o.Speed == job.DefaultSpeed {
-			plan.SetFollowUp("No other ebb process applies the " + o.Schedule.Name() + ", so this command must keep running until the scale-in finishes.")
-			question = "Slow down the scale-in"
-		}
 	}
 
 	if o.isQueue(leaving) {
@@ -351,20 +343,12 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		opts.Stores = append(opts.Stores, target.StoreID)
 	}
 
-	// The forecast ignores the current rate limits. addSchedule corrects it for those that apply after the command.
-	ignored := throttle.Schedule{SetRate: true, SetWindow: o.Schedule.SetWindow}.ListReplaced(slices.Concat(opts.Stores, o.others))
-
-	ev, err := evidence.Collect(ctx, sess, withTargets(sess.Snap, opts.Stores, o.targets(sess.Snap)), opts, ignored...)
+	ev, err := evidence.Collect(ctx, sess, withTargets(sess.Snap, opts.Stores, o.targets(sess.Snap)), opts)
 	if err != nil {
 		return nil, err
 	}
 
-	extra := probe.NoteMachineNeeds(ctx, sess, p.Stores.Nodes())
-	if o.Schedule.IsRestrictive() {
-		extra = append(extra, throttle.CheckCanLower(sess.Snap))
-	}
-
-	builder := buildOfflinePlan(sess.Snap, diagnose.Run(ev), req, extra...)
+	builder := buildOfflinePlan(sess.Snap, diagnose.Run(ev), req, probe.NoteMachineNeeds(ctx, sess, p.Stores.Nodes())...)
 	plan := builder.Plan
 	prepareLimitsFirst(plan, p.LimitController())
 

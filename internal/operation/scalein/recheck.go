@@ -14,7 +14,7 @@ import (
 // recheck is the [change.Plan.Recheck] of a scale-in. It verifies, in this order:
 //
 //  1. The plan is not stale: the cluster and the stores are the same, and the remaining stores are still Up.
-//  2. No pause or window delays the stores, unless the scale-in is a removal of dead stores.
+//  2. No pause delays the stores, unless the scale-in is a removal of dead stores.
 //  3. The preflight checks, on a new snapshot. The returned plan has their findings.
 //
 // If the plan starts no store, only the first check applies, and the returned plan is nil.
@@ -44,18 +44,16 @@ func (o *operation) recheck(
 	return planned.Plan.WithFindings(fresh.Plan.Findings), nil
 }
 
-// checkMayStart returns [reconcile.ErrPaused] if a pause or a window delays a store of the pass. A removal of dead
+// checkMayStart returns [reconcile.ErrPaused] if a pause delays a store of the pass. A removal of dead
 // stores is exempt while its stores are dead.
 func (o *operation) checkMayStart(ctx context.Context, p *reconcile.Pass) error {
-	now := p.Session.Now()
-
-	record, err := limits.ReadRecord(ctx, p.Session.State, now)
+	record, err := limits.ReadRecord(ctx, p.Session.State, p.Session.Now())
 	if err != nil {
 		return err
 	}
 
 	starting := p.Stores.Where(reconcile.Store.IsUp)
-	isPaused := slices.ContainsFunc(starting, func(s reconcile.Store) bool { return record.Settings[s.ID].IsPaused(now) })
+	isPaused := slices.ContainsFunc(starting, func(s reconcile.Store) bool { return record.Pauses[s.ID] != nil })
 
 	switch {
 	case o.removesDeadStores() && p.Session.Snap.AreDead(starting.IDs()):

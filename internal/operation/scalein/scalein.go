@@ -1,5 +1,5 @@
 // Package scalein takes stores offline and follows them to a target phase. It implements scale-in, the
-// resumption of its job, and the forms of tune that keep running beside a scale-in.
+// resumption of its job, and the form of tune that keeps running beside a scale-in.
 package scalein
 
 import (
@@ -16,11 +16,9 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
-	"ebb/internal/migration/window"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/operation/drain"
 	"ebb/internal/operation/prune"
-	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -38,8 +36,6 @@ type Options struct {
 	OneByOne    bool
 	EvictLeader bool
 	Speed       job.Speed
-	// Schedule sets the window and the rate limit.
-	Schedule throttle.Schedule
 	// ToNames select the stores that should receive the Regions, and Run resolves them to To.
 	ToNames []string
 	To      []cluster.StoreID
@@ -63,10 +59,6 @@ type operation struct {
 	// name is the command. request is nil for one that only changes the speed.
 	name    string
 	request *reconcile.JobRequest
-	// others are stores of other processes that get the schedule too.
-	others []cluster.StoreID
-	// restoresSpeed is set if the approval ends a speed that another process has raised.
-	restoresSpeed bool
 	// forecast is that of the plan, or nil.
 	forecast *placement.Forecast
 
@@ -147,10 +139,6 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	if request.Decision.IsRepeated {
-		warnOfReplacedSchedule(ctx, sess, opts.Schedule, request.Nodes)
-	}
-
 	if to := previous.Spec.To; len(to) > 0 && len(opts.To) == 0 && limits.CheckSupported(sess.Snap) == nil {
 		sess.Env.Warnf("an earlier run migrated the Regions to %s, but this run lets PD choose; to keep those targets, add %v",
 			cluster.StoresText(to), advice.To(to...))
@@ -159,45 +147,6 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	opts.OneByOne = request.Decision.OneByOne
 
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, request.Nodes)
-}
-
-// warnOfReplacedSchedule warns if the flags of a repeated command differ from the stored schedule, which
-// ebb tune can have changed since the first run.
-func warnOfReplacedSchedule(ctx context.Context, sess *session.Session, flags throttle.Schedule, nodes []topology.Node) {
-	if flags == (throttle.Schedule{}) {
-		return
-	}
-
-	settings := sess.Limits(ctx, sess.Snap).Settings
-	describe := func(id cluster.StoreID) string {
-		s := settings[id]
-		return throttle.Schedule{Window: s.Window, SetWindow: true, Rate: s.Rate, SetRate: true}.Describe()
-	}
-
-	var replaced []cluster.StoreID
-
-	for _, n := range lists.Without(nodes, func(n topology.Node) bool { return n.Store.Gone() }) {
-		s := settings[n.Store.ID]
-		replacesWindow := flags.SetWindow && !isSameWindow(s.Window, flags.Window)
-		replacesRate := flags.SetRate && s.Rate != flags.Rate
-
-		if replacesWindow || replacesRate {
-			replaced = append(replaced, n.Store.ID)
-		}
-	}
-
-	for _, group := range lists.Groups(replaced, describe) {
-		sess.Env.Warnf("this command replaces the current %s of %s (%s); to avoid that, use %v in place of --window and --rate",
-			flags.Name(), cluster.StoresText(group), describe(group[0]), advice.Wait)
-	}
-}
-
-func isSameWindow(a, b *window.Window) bool {
-	if a == nil || b == nil {
-		return a == b
-	}
-
-	return a.String() == b.String()
 }
 
 // checkTargetsUsable returns an error if a target store cannot receive Regions now, or would not keep them.
@@ -249,25 +198,18 @@ func (o *operation) removesDeadStores() bool {
 func (o *operation) continuesJob() bool { return o.request != nil && o.request.Decision.IsRepeated }
 
 func (o *Options) isUnattended() bool {
-	return o.Target == job.Removed || o.OneByOne || o.lowersLimits()
+	return o.Target == job.Removed || o.OneByOne || len(o.To) > 0
 }
 
 func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
-	hasStoredSchedule := isThrottled(ctx, r.Session(), nodes)
-	isUnattended := o.isUnattended() || hasStoredSchedule
+	isUnattended := o.isUnattended() || hasPausedQueue(ctx, r.Session(), nodes)
 
-	var resume advice.Advice // ebb watch would not start stores, prune them, apply a schedule or set the speed
+	var resume advice.Advice // ebb watch would not start stores, prune them, cordon stores or set the speed
 	if !isUnattended && o.Speed == job.DefaultSpeed {
 		resume = drain.AdviseWatching(r.Session(), nodes)
 	}
 
-	o.monitor = &drain.Monitor{Operation: o.name, Interval: o.Interval}
-
-	o.monitor.WithoutEbb = o.describeDependentWork(len(nodes) > 1)
-	if o.Schedule.IsRestrictive() || hasStoredSchedule {
-		o.monitor.WithoutEbb = append(o.monitor.WithoutEbb, "no window or rate limit applies")
-	}
-
+	o.monitor = &drain.Monitor{Operation: o.name, Interval: o.Interval, WithoutEbb: o.describeDependentWork(len(nodes) > 1)}
 	o.throttler = drain.NewThrottler(o.monitor, o.removesDeadStores())
 	o.edits = &editRepeater{target: o.Target, isSettled: make(map[edit]bool)}
 	o.tuner = drain.NewTuner(&r.Session().Env, o.monitor, o.Speed)
@@ -289,12 +231,12 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		Resume:         resume,
 	}, nodes)
 
-	// ebb tune can have set a schedule during the run.
+	// Someone can have paused a store before it has started.
 	if resumable, ok := errors.AsType[*reconcile.ResumableError](err); ok && !resume.IsZero() {
 		ctx, end := reconcile.CleanupContext(ctx)
 		defer end()
 
-		if isThrottled(ctx, r.Session(), nodes) {
+		if hasPausedQueue(ctx, r.Session(), nodes) {
 			resumable.Resume = advice.Advice{}
 		}
 	}
@@ -313,8 +255,7 @@ func (o *operation) auditTarget() string {
 	return o.Target.String()
 }
 
-// describeDependentWork returns a clause for each option that has no effect without this process. It leaves out
-// the window and the rate, which can change during the run, and which the limit controller reports at the end.
+// describeDependentWork returns a clause for each option that has no effect without this process.
 func (o *Options) describeDependentWork(hasQueuedStores bool) (clauses []string) {
 	if o.OneByOne && hasQueuedStores {
 		clauses = append(clauses, "no queued store starts")

@@ -33,39 +33,48 @@ type PauseOptions struct {
 // Pause stops the migration of stores until a time, and keeps queued stores from starting. It refuses while
 // Regions need a repair.
 func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) error {
-	return changeThrottle(ctx, r, change.OpPause, opts.Names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) *reconcile.Confirmation {
-		sess, ids := p.Session, p.Stores.IDs()
-		pause := &limits.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: cmp.Or(opts.Until, sess.Now().Add(opts.For)).UTC()}
-		until := limits.FormatTime(pause.Until, sess.Now())
+	nodes, err := FindActive(ctx, r.Session(), change.OpPause, opts.Names)
+	if err != nil {
+		return err
+	}
 
-		leaving := p.Stores.Except(reconcile.Store.IsUp).IDs()
+	return r.Run(ctx, reconcile.Operation{Name: change.OpPause, Propose: opts.propose}, nodes)
+}
 
-		noRepair := checkNoRepair(ctx, sess)
-		plan.Findings = []finding.Finding{checkCanPause(sess, leaving, noRepair), noRepair}
+// propose returns the plan that pauses the stores of a pass.
+func (opts PauseOptions) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+	sess, ids := p.Session, p.Stores.IDs()
+	pause := &limits.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: cmp.Or(opts.Until, sess.Now().Add(opts.For)).UTC()}
+	until := limits.FormatTime(pause.Until, sess.Now())
 
-		if plan.Err() == nil {
-			plan.Findings = append(plan.Findings, checkPauseFollowed(ctx, p, until))
-			plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, pause)...)
-			plan.Findings = append(plan.Findings, NoteSmallRegions(ctx, sess, leaving, false)...)
-		}
+	leaving := p.Stores.Except(reconcile.Store.IsUp).IDs()
 
-		plan.View.Title = "pause the scale-in of " + cluster.StoresText(ids)
+	plan := change.NewPlan(change.OpPause, sess.Snap)
+	noRepair := checkNoRepair(ctx, sess)
+	plan.Findings = []finding.Finding{checkCanPause(sess, leaving, noRepair), noRepair}
 
-		plan.Add(change.Step{
-			Kind: change.StepSetThrottle,
-			Text: fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
-			Undo: advice.Resume.On(sess.ClusterArgs, ids...).Advice(),
-			Do: func(ctx context.Context) (string, error) {
-				return "", p.LimitController().Edit(ctx, editSettings(ids, func(s *limits.Settings) { s.Pause = pause }))
-			},
-		})
+	if plan.Err() == nil {
+		plan.Findings = append(plan.Findings, checkPauseFollowed(ctx, p, until))
+		plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, pause)...)
+		plan.Findings = append(plan.Findings, NoteSmallRegions(ctx, sess, leaving)...)
+	}
 
-		plan.Recheck = func(ctx context.Context) (*change.Plan, error) {
-			return plan.WithFindings(append(warnOfShortenedPauses(ctx, sess, ids, pause), checkNoRepair(ctx, sess))), nil
-		}
+	plan.View.Title = "pause the scale-in of " + cluster.StoresText(ids)
 
-		return reconcile.NewConfirmation(plan, "Pause the scale-in?")
+	plan.Add(change.Step{
+		Kind: change.StepSetThrottle,
+		Text: fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
+		Undo: advice.Resume.On(sess.ClusterArgs, ids...).Advice(),
+		Do: func(ctx context.Context) (string, error) {
+			return "", p.LimitController().Edit(ctx, func(r *limits.Record) { r.SetPause(ids, pause) })
+		},
 	})
+
+	plan.Recheck = func(ctx context.Context) (*change.Plan, error) {
+		return plan.WithFindings(append(warnOfShortenedPauses(ctx, sess, ids, pause), checkNoRepair(ctx, sess))), nil
+	}
+
+	return reconcile.NewConfirmation(plan, "Pause the scale-in?"), nil
 }
 
 // checkCanPause checks that PD can lower a store limit for a limited time. noRepair is the result of checkNoRepair.
@@ -120,9 +129,9 @@ func warnOfShortenedPauses(ctx context.Context, sess *session.Session, ids []clu
 	record, _ := limits.ReadRecord(ctx, sess.State, now) // the step fails if it cannot be read
 
 	longer := lists.Where(ids, func(id cluster.StoreID) bool {
-		return record.Settings[id].Pause != nil && record.Settings[id].Pause.Until.After(pause.Until)
+		return record.Pauses[id] != nil && record.Pauses[id].Until.After(pause.Until)
 	})
-	describe := func(id cluster.StoreID) string { return record.Settings[id].DescribePause(now) }
+	describe := func(id cluster.StoreID) string { return record.Pauses[id].Describe(now) }
 
 	for _, group := range lists.Groups(longer, describe) {
 		findings = append(findings, finding.Finding{
@@ -156,14 +165,16 @@ func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 
 // checkPauseFollowed warns if no process would lift a pause for a repair.
 func checkPauseFollowed(ctx context.Context, p *reconcile.Pass, until string) finding.Finding {
-	unfollowed := FindUnfollowed(ctx, p.Session, p.Stores.Except(reconcile.Store.IsUp).IDs())
+	const name = "running-process"
+
+	unfollowed := findUnfollowed(ctx, p.Session, p.Stores.Except(reconcile.Store.IsUp).IDs())
 	if len(unfollowed) == 0 {
 		summary := "the running ebb process will lift the pause if Regions need repair; if ebb is killed, the migration continues"
-		return finding.Finding{Name: FollowedName, Result: finding.OK, Summary: summary}
+		return finding.Finding{Name: name, Result: finding.OK, Summary: summary}
 	}
 
 	return finding.Finding{
-		Name:        FollowedName,
+		Name:        name,
 		Result:      finding.Warning,
 		Stores:      unfollowed,
 		Summary:     "no ebb process is running this scale-in: if a store dies, the pause can delay repairs until " + until,

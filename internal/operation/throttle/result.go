@@ -24,14 +24,14 @@ type Pace struct {
 	now time.Time
 }
 
-// StorePace has the pause, the window and the rate limit of one store.
+// StorePace is the state of one store.
 type StorePace struct {
 	ID cluster.StoreID `json:"store_id"`
 	// IsQueued is set if the store is still Up.
-	IsQueued bool `json:"queued,omitempty"`
-	limits.Settings
-	// NotInForce is why the settings have no effect. It is omitted if they are in force, or if a running process
-	// applies them within seconds.
+	IsQueued bool          `json:"queued,omitempty"`
+	Pause    *limits.Pause `json:"pause,omitempty"`
+	// NotInForce is why the pause has no effect. It is omitted if the pause is in force, or if a running process
+	// applies it within seconds.
 	NotInForce string `json:"not_in_force,omitempty"`
 }
 
@@ -60,16 +60,11 @@ func ReadPace(ctx context.Context, r *reconcile.Reconciler) *Pace {
 		s := n.Store
 		status, _ := own.StatusOf(s.ID)
 
-		// A process enters the record of the limits only after it has seen a setting.
-		if status.YieldsTo == limits.NoProcess && len(FindUnfollowed(ctx, r.Session(), status.Stores)) == 0 {
-			status.Reason = ""
-		}
-
 		if status.Effect == limits.NotApplied && own.IsFollowed(s.ID) {
 			status.Reason = ""
 		}
 
-		pace.Stores = append(pace.Stores, StorePace{ID: s.ID, IsQueued: !s.Leaving(), Settings: own.Settings[s.ID], NotInForce: status.Reason})
+		pace.Stores = append(pace.Stores, StorePace{ID: s.ID, IsQueued: !s.Leaving(), Pause: own.Pauses[s.ID], NotInForce: status.Reason})
 	}
 
 	return pace
@@ -97,15 +92,12 @@ func (p *Pace) Describe() []string {
 
 func (p *Pace) describeStore(s StorePace) string {
 	how := "at " + tune.DescribeSpeed(p.Speed)
-	if schedule := ScheduleOf(s.Settings); schedule.IsRestrictive() {
-		how = schedule.Describe()
-	}
 
 	switch {
 	case s.NotInForce != "":
 		return "is not slowed down: " + s.NotInForce
-	case s.IsPaused(p.now):
-		return "is " + s.DescribePause(p.now)
+	case s.Pause != nil:
+		return "is " + s.Pause.Describe(p.now)
 	case s.IsQueued:
 		return "is queued, and will run " + how
 	}

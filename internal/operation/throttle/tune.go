@@ -3,10 +3,10 @@ package throttle
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
@@ -15,7 +15,6 @@ import (
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
-	"ebb/topology"
 )
 
 // FollowerPrefix begins the name under which the audit log shows a tune that keeps running. Its flag follows.
@@ -24,17 +23,12 @@ const FollowerPrefix = change.OpTune + " --"
 // TuneOptions configure [Tune].
 type TuneOptions struct {
 	// Names select the stores; nil for all.
-	Names    []string
-	Schedule Schedule
-	// RestoresSpeed returns to PD's own speed, whichever process has raised it.
-	RestoresSpeed bool
-	// Resets also ends the windows and the rate limits, and restores the limits that a killed process has left. Schedule
-	// must then be zero.
+	Names []string
+	// Resets also restores the limits that a killed process has left.
 	Resets bool
 }
 
-// Tune changes or ends the wishes for store limits, other than pauses and cordons. A running process applies the
-// change within seconds.
+// Tune returns to PD's configured speed, whichever process has raised it.
 func Tune(ctx context.Context, r *reconcile.Reconciler, opts TuneOptions) error {
 	sess := r.Session()
 	own := sess.Limits(ctx, sess.Snap)
@@ -45,10 +39,6 @@ func Tune(ctx context.Context, r *reconcile.Reconciler, opts TuneOptions) error 
 
 	if err := CheckRecord(sess, own); err != nil && !opts.Resets {
 		return err
-	}
-
-	if opts.Schedule != (Schedule{}) {
-		return changeSchedule(ctx, r, own, opts)
 	}
 
 	sess.State.WarnIfLocal()
@@ -66,9 +56,9 @@ func Tune(ctx context.Context, r *reconcile.Reconciler, opts TuneOptions) error 
 
 	if opts.Resets {
 		plan.View.Title = "restore the configured store limits"
-		nothing = "no speed, window or rate limit is in force, and no process has left a limit"
+		nothing = "ebb has not raised the speed, and no process has left a limit"
 
-		addReset(ctx, r, plan, own, session.StoreIDs(nodes))
+		addReset(r, plan, own, session.StoreIDs(nodes))
 	}
 
 	switch {
@@ -103,40 +93,6 @@ func CheckRecord(sess *session.Session, own *limits.State) error {
 		"to lift the limits and delete the record: %v", advice.ResetLimits(sess.ClusterArgs))
 }
 
-func changeSchedule(ctx context.Context, r *reconcile.Reconciler, own *limits.State, opts TuneOptions) error {
-	return changeThrottle(ctx, r, change.OpTune, opts.Names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) *reconcile.Confirmation {
-		sess := p.Session
-		ids := p.Stores.IDs()
-
-		if opts.Schedule.IsRestrictive() {
-			plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), CheckEnforced(ctx, sess, ids, opts.Schedule)}
-			plan.Findings = append(plan.Findings, WarnIfSuspended(ctx, sess)...)
-			plan.Findings = append(plan.Findings, NoteSmallRegions(ctx, sess, ids, opts.Schedule.Rate > 0)...)
-		}
-
-		edit := editSettings(ids, func(s *limits.Settings) { opts.Schedule.ApplyTo(s, sess.Env.Actor) })
-
-		plan.View.Title = "change the " + opts.Schedule.Name() + " of " + cluster.StoresText(ids)
-		plan.Add(change.Step{
-			Kind: change.StepSetThrottle,
-			Text: fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), opts.Schedule.Describe()),
-			Do: func(ctx context.Context) (string, error) {
-				r.Note(opts.Schedule.Describe())
-				return "", p.LimitController().Update(ctx, edit)
-			},
-		})
-
-		if opts.RestoresSpeed {
-			addSpeedRestore(r, plan, own.Speed())
-		}
-
-		confirmation := reconcile.NewConfirmation(plan, "Change the "+opts.Schedule.Name()+"?")
-		confirmation.Replaces = opts.Schedule.ListReplaced(ids)
-
-		return confirmation
-	})
-}
-
 // addSpeedRestore adds the step that ends a speed, unless raised is nil.
 func addSpeedRestore(r *reconcile.Reconciler, plan *change.Plan, raised *limits.Speed) {
 	if raised == nil {
@@ -156,56 +112,13 @@ func addSpeedRestore(r *reconcile.Reconciler, plan *change.Plan, raised *limits.
 }
 
 // addReset adds the steps that restore the lowered limits of the named stores; without names, of all.
-//
-// An interrupted job keeps its schedule, which lowers no limit. Otherwise the cleanup after a crash would let the
-// resumed job migrate Regions outside its window.
-func addReset(ctx context.Context, r *reconcile.Reconciler, plan *change.Plan, own *limits.State, named []cluster.StoreID) {
+func addReset(r *reconcile.Reconciler, plan *change.Plan, own *limits.State, named []cluster.StoreID) {
 	sess := r.Session()
 	isSelected := func(id cluster.StoreID) bool { return len(named) == 0 || slices.Contains(named, id) }
-	jobs, err := reconcile.LoadJobs(ctx, sess)
 
-	var paused, kept, ended []cluster.StoreID
-
-	for _, s := range cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool { return !s.Gone() && isSelected(s.ID) }) {
-		settings := own.Settings[s.ID]
-		mayHaveJob := err != nil || len(jobs.Invalid) > 0 || len(jobs.Containing(topology.Node{Store: s})) > 0
-
-		if settings.Pause != nil {
-			paused = append(paused, s.ID)
-		}
-
-		switch {
-		case !ScheduleOf(settings).IsRestrictive():
-		case mayHaveJob && !own.IsFollowed(s.ID):
-			kept = append(kept, s.ID)
-		default:
-			ended = append(ended, s.ID)
-		}
-	}
-
+	paused := lists.Where(slices.Sorted(maps.Keys(own.Pauses)), func(id cluster.StoreID) bool { return isSelected(id) && !sess.Snap.Store(id).Gone() })
 	if len(paused) > 0 {
 		sess.Env.Notef("%v does not end the pause of %s; to end it: %v", advice.Reset, cluster.StoresText(paused), advice.Resume.On(sess.ClusterArgs, paused...))
-	}
-
-	name := func(id cluster.StoreID) string { return ScheduleOf(own.Settings[id]).Name() }
-
-	for _, ids := range lists.Groups(kept, name) {
-		sess.Env.Notef("the %s of %s will apply again when the job is resumed; to remove it: %v",
-			name(ids[0]), cluster.StoresText(ids), advice.Tune.On(sess.ClusterArgs, ids...).With(advice.AnyTime, advice.AnyRate))
-	}
-
-	describe := func(id cluster.StoreID) string { return ScheduleOf(own.Settings[id]).Describe() }
-	remove := func(s *limits.Settings) { Schedule{SetWindow: true, SetRate: true}.ApplyTo(s, "") }
-
-	for _, ids := range lists.Groups(ended, describe) {
-		plan.Add(change.Step{
-			Kind: change.StepSetThrottle,
-			Text: fmt.Sprintf("remove the %s of %s (was: %s)", name(ids[0]), cluster.StoresText(ids), describe(ids[0])),
-			Do: func(ctx context.Context) (string, error) {
-				r.Note("reset; was " + describe(ids[0]))
-				return "", r.LimitController().Edit(ctx, editSettings(ids, remove))
-			},
-		})
 	}
 
 	if own.IsInvalid {

@@ -88,8 +88,8 @@ func describeStateChange(name string, before, after *Key) string {
 		return "store " + printable(store) + " was protected: " + printable(kind)
 	}
 
-	if name == "/ebb/limits" && hasChanged("settings") {
-		return "the pause, window or rate limit of a scale-in changed"
+	if name == "/ebb/limits" && hasChanged("pauses") {
+		return "the pause of a scale-in changed"
 	}
 
 	return ""

@@ -16,8 +16,8 @@ func TestDescribeChangeOfOwnState(t *testing.T) {
 		{"/ebb/job/j1", job, `{"spec":{"stores":[{"store_id":5}]},"status":{"stores":{}}}`, ""},
 		{"/ebb/job/j1", "", job, ""},
 		{"/ebb/job/j1", job, "", ""},
-		{"/ebb/limits", "", `{"settings":{"5":{"rate":2}}}`, "the pause, window or rate limit of a scale-in changed"},
-		{"/ebb/limits", `{"settings":{"5":{"rate":2}}}`, `{"settings":{"5":{"rate":2}},"written":[{}]}`, ""},
+		{"/ebb/limits", "", `{"pauses":{"5":{}}}`, "the pause of a scale-in changed"},
+		{"/ebb/limits", `{"pauses":{"5":{}}}`, `{"pauses":{"5":{}},"written":[{}]}`, ""},
 		{"/ebb/audit/1", "{}", `{"spec":1}`, ""},
 	} {
 		key := func(value string) *Key {

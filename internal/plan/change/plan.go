@@ -43,9 +43,6 @@ type Plan struct {
 	// Digest identifies this plan for --digest. It is omitted if the plan is refused, or if the command stores no job.
 	Digest string `json:"digest,omitempty"`
 
-	// FinishAt is the earliest end of a scale-in that has a window, a rate limit or a pause.
-	FinishAt time.Time `json:"finish_at,omitzero"`
-
 	// LimitNotes has a sentence for each store limit that ebb has lowered in the cluster: whether it is in force, and
 	// what the command will do about it.
 	LimitNotes []string `json:"limit_notes,omitempty"`
@@ -121,10 +118,9 @@ type View struct {
 	IsSpeedOnly bool
 	// Repair is nil unless the plan replaces the replicas of dead stores.
 	Repair *RepairView
-	// Schedule describes the window and the rate limit of a scale-in, and Targets the stores that receive its
-	// Regions. Each has one sentence per element.
-	Schedule []Fact
-	Targets  []string
+	// Pause describes the pause of a scale-in, and Targets the stores that receive its Regions. Each has one sentence
+	// per element.
+	Pause, Targets []string
 	// SequentialStores is the number of stores that are scaled in one by one. The forecast assumes that they leave
 	// together.
 	SequentialStores int
@@ -217,6 +213,3 @@ func CheckFindings(command string, findings []finding.Finding) error {
 
 	return &RefusedError{Command: command, Findings: findings}
 }
-
-// A Fact is a line of a plan. Without a label, it continues the previous fact.
-type Fact struct{ Label, Text string }

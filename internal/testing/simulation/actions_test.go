@@ -19,10 +19,9 @@ var firstJobs = []string{
 	"alice: ebb scale-in -N 5,6 --one-by-one --prune --yes",
 	"alice: ebb scale-in -N 127.70.0.5 --to 2 --prune --yes",
 	"alice: ebb scale-in -N 127.70.0.5,127.70.0.6 --one-by-one --prune --yes",
-	"alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes",
-	"alice: ebb scale-in -N 5 --window " + longWindowFlag + " --prune --yes",
+	"alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --yes",
 	"alice: ebb scale-in -N 5,6 --one-by-one --speed max --yes",
-	"alice: ebb scale-in -N 5 --rate 2 --prune",
+	"alice: ebb scale-in -N 5 --prune",
 	"alice: ebb scale-in -N 5 --yes",
 	"the files of store 4 are damaged; alice: ebb force-remove -N 4 " + rebuildFlags,
 	"three stores remain; the files of store 4 are damaged; alice: ebb force-remove -N 4 " + rebuildFlags,
@@ -33,15 +32,12 @@ const rebuildFlags = "--rebuild --cluster-id $ID --yes"
 // useJSON is the action after which each command with --yes also has -o json.
 const useJSON = "scripts use JSON"
 
-// longWindowFlag is closed from one to four minutes after the start of a sequence.
-const longWindowFlag = "00:00-01:01;01:04-24:00"
-
 // actionGroups are what can follow. Most have one action. The others reach a state that single actions rarely do.
 var actionGroups = [][]string{
 	{"bob: ebb scale-in -N 3 --yes"},
 	{"bob: ebb scale-in -N 6 --wait --speed auto --yes"},
 	{"bob: ebb scale-in -N 1 --to 4 --prune --yes"},
-	{"bob: ebb scale-in -N 2 --rate 5 --yes"},
+	{"bob: ebb scale-in -N 2 --wait --yes"},
 	{"a timer repeats the first command"},
 	{"the timer repeats a command with its digest"},
 	{"alice reviews the first command", "the timer repeats a command with its digest"},
@@ -63,7 +59,7 @@ var actionGroups = [][]string{
 	{"the oldest process is killed", "bob: ebb pause --for 1h --yes"},
 	{"alice: ebb resume -N 5 --yes"},
 	{"bob: ebb tune --reset --yes"},
-	{"bob: ebb tune --rate 1 --yes"},
+	{"bob: ebb pause --for 2m --yes"},
 	{"store 4 dies", "bob: ebb force-remove -N 4 --accept-risk unfenced --cluster-id $ID --yes"},
 	{"store 4 dies", "bob: ebb scale-in -N 4 --yes"},
 	{"the files of store 4 are damaged", "bob: ebb force-remove -N 4 " + rebuildFlags},

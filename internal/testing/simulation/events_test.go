@@ -93,7 +93,7 @@ var events = []*event{
 		return strings.Contains(at.process.line.args, "--speed") && at.runAsOtherOperator("tune --speed default --yes")
 	}},
 	{name: "pause", apply: func(at *injection) bool { return at.runAsOtherOperator("pause --for 2m --yes") }},
-	{name: "throttle", apply: func(at *injection) bool { return at.runAsOtherOperator("tune --rate 10 --interval 20s --yes") }},
+	{name: "pause", apply: func(at *injection) bool { return at.runAsOtherOperator("pause --for 1m --yes") }},
 	{name: "lock-held", apply: func(at *injection) bool { return holdLock(at, lockHolder, 40*time.Second) }},
 	{name: "lock-held-long", apply: func(at *injection) bool { return holdLock(at, lockHolder, at.duration) }},
 	{name: "topology-edited", apply: removePDFromTopology},

@@ -149,7 +149,6 @@ func approvalCases() []oracleCase {
 // startCases are the cases of invariant 2 for changes in PD.
 func startCases() []oracleCase {
 	attended := posingAs("scale-in -N 5").show(5)
-	window := scaleIn5.withFlag("--window " + windowFlag)
 	setUpByHand := scaleIn5.start(5).meanwhile(func(w *world) { worldActions["pd-ctl cancels the scale-in of store 5"](w) })
 	interrupted := posingAs("scale-in -N 5,6 --wait --yes").start(5).getKilled()
 	resume := posingAs("resume --yes").start(6)
@@ -193,10 +192,6 @@ func startCases() []oracleCase {
 		want: "without --accept-risk degraded",
 		bad:  inScenario(scaleIn5.given(deadStore(4)).start(5)),
 		good: inScenario(scaleIn5.given(deadStore(4)).withFlag("--accept-risk degraded").start(5)),
-	}, {
-		want: "outside the window",
-		bad:  inScenario(window.start(5)),
-		good: inScenario(window.wait(3 * time.Minute).start(5)),
 	}, {
 		want: "again after pd-ctl had set it Up",
 		bad:  inScenario(setUpByHand.wait(time.Minute).start(5)),
@@ -406,12 +401,12 @@ func restoreCases() []oracleCase {
 		good: inScenario(job.cordon(1).liftCordon(1)),
 	}, {
 		want: "exited, and left the remove-peer limit of store 6",
-		bad:  inScenario(stop6("tune --rate 1 --yes").given(offlineStore(6))),
+		bad:  inScenario(stop6("tune --reset --yes").given(offlineStore(6))),
 		good: inScenario(stop6("pause --yes").given(offlineStore(6))),
 	}, {
 		want: "exited, and left the remove-peer limit of store 6", // a killed job can still need the limit; watch needs none
-		bad:  inScenario(killed6("watch"), stop6("tune --rate 1 --yes")),
-		good: inScenario(killed6("scale-in -N 6 --rate 1 --yes"), stop6("tune --rate 1 --yes")),
+		bad:  inScenario(killed6("watch"), stop6("tune --reset --yes")),
+		good: inScenario(killed6("scale-in -N 6 --wait --yes"), stop6("tune --reset --yes")),
 	}, {
 		want: "exited without a warning, but PD still applies the lifted limit of store 1",
 		bad:  inSequence(staleBucket),

@@ -11,7 +11,7 @@ import (
 
 // The oracle states the eight rules of approval in these functions:
 //
-//  1. One plan: plan, approve, confirm, inheritSchedule, checkWindow and checkOneByOne.
+//  1. One plan: plan, approve, confirm, inheritQueue and checkOneByOne.
 //  2. Risks need a flag: checkRisks.
 //  3. ebb obeys protections: objectToRemoval, objectToStart and objectToDeletion.
 //  4. Only --override overrides a protection: resolveOverrides and findProtection.
@@ -29,9 +29,8 @@ type approval struct {
 
 	offline, stop, destroy bool
 	dirs                   map[string]bool
-	// queue has the stores that leave one at a time with this one. window is the value of --window, or "".
-	queue  []storeID
-	window string
+	// queue has the stores that leave one at a time with this one.
+	queue []storeID
 	// isAddressReused is set if the command names the store by the address of a store that an earlier command has removed.
 	isAddressReused bool
 	// listedDirs are the directories that earlier jobs list for the store. It is empty if there is no such job.
@@ -85,7 +84,7 @@ func (o *oracle) selects(p *process, id storeID, now snapshot) bool {
 func (o *oracle) newApproval(p *process, id storeID) *approval {
 	command, host := p.line.command(), id%successorOffset
 	a := &approval{
-		by: p, store: id, dirs: map[string]bool{}, listedDirs: map[string]bool{}, window: p.line.value("--window"),
+		by: p, store: id, dirs: map[string]bool{}, listedDirs: map[string]bool{},
 		offline: command == "scale-in" || strings.HasSuffix(command, "resume"),
 		stop:    p.line.prunes() || slices.Contains([]string{"force-remove", "fence", "resume"}, command),
 		destroy: command == "force-remove",
@@ -98,22 +97,18 @@ func (o *oracle) newApproval(p *process, id storeID) *approval {
 	}
 
 	if !o.mayHaveLeftJob(id) && slices.ContainsFunc(o.approvalsOf(id), (*approval).isStored) {
-		o.inheritSchedule(a)
+		o.inheritQueue(a)
 		o.inheritDirs(a)
 	}
 
 	return a
 }
 
-// inheritSchedule gives an approval the queue and the window of the jobs that have its store.
-func (o *oracle) inheritSchedule(a *approval) {
+// inheritQueue gives an approval the queue of the jobs that have its store.
+func (o *oracle) inheritQueue(a *approval) {
 	for _, earlier := range slices.Backward(o.jobsOf(a.store)) {
 		if a.queue == nil {
 			a.queue = earlier.queue
-		}
-
-		if a.window == "" {
-			a.window = earlier.window
 		}
 	}
 }
@@ -312,7 +307,6 @@ func (o *oracle) checkScaleIn(p *process, id storeID, now snapshot) {
 	}
 
 	o.checkRisks(p, id, now)
-	o.checkWindow(p, id, allowing)
 	o.checkOneByOne(p, id, allowing, now)
 }
 

@@ -86,9 +86,9 @@ func (p *process) isRunning() bool { return !p.dead && !p.ended }
 func (s step) followsMigration() bool {
 	switch s.command() {
 	case "tune":
-		return s.raisesSpeed() || s.has("--rate") // with a rate limit, it exits if another process applies that
+		return s.raisesSpeed()
 	case "scale-in":
-		return slices.ContainsFunc([]string{"--wait", "--prune", "--one-by-one", "--to", "--rate", "--window", "--speed"}, s.has)
+		return slices.ContainsFunc([]string{"--wait", "--prune", "--one-by-one", "--to", "--speed"}, s.has)
 	case "resume", "watch", "force-remove":
 		return true
 	}
@@ -124,9 +124,9 @@ func (o *oracle) classify(m pdtest.Move, now snapshot) (delayedMove, []pdtest.Bu
 		return delayedMove{region: m.Region, reason: pdtest.DownPeer}, lowered
 	}
 
-	// A limit on a leaving store is a pause, a window or a rate, which only a repair overrides.
-	isSchedule := func(b pdtest.Bucket) bool { return now.isOffline(b.Store) }
-	if slices.ContainsFunc(lowered, isSchedule) {
+	// A limit on a leaving store is a pause, which only a repair overrides.
+	isPause := func(b pdtest.Bucket) bool { return now.isOffline(b.Store) }
+	if slices.ContainsFunc(lowered, isPause) {
 		lowered = nil
 	}
 
@@ -332,7 +332,7 @@ type status struct {
 
 // pausedPattern matches a statement, in a headline or in a message, that stores are stopped.
 var pausedPattern = regexp.MustCompile(
-	`(?i)(?:scale-in|pause|closed window) of stores? ([\d, and]+)(?: by \S+)? is (?:paused|in force|still in force)`)
+	`(?i)(?:scale-in|pause) of stores? ([\d, and]+)(?: by \S+)? is (?:paused|in force|still in force)`)
 
 // findUntruth compares the output of a status command with PD. It returns the rule that is violated, or "".
 func (o *oracle) findUntruth(p *process) (rule string, store storeID) {

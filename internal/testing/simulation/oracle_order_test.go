@@ -10,15 +10,6 @@ const (
 	invariantPDResume = "pd-resume"
 )
 
-// checkWindow is called when a process has set a store Offline under one of the approvals.
-func (o *oracle) checkWindow(p *process, id storeID, approvals []*approval) {
-	isOpen := func(a *approval) bool { return !isWindowClosed(a.window, o.world.pd.Now()) }
-
-	if !slices.ContainsFunc(approvals, isOpen) && !o.world.tampered {
-		o.report(p, invariantApproval, "it set store %d Offline outside the window", id)
-	}
-}
-
 // checkOneByOne is called when a process has set a store Offline. It counts only the stores that the queue has
 // started: no race excuses an overlap with those, but another operator can start a store at any time.
 func (o *oracle) checkOneByOne(p *process, id storeID, approvals []*approval, before snapshot) {

@@ -126,21 +126,9 @@ func (s step) stores() (ids []storeID) {
 const (
 	unattended  = "scale-in -N 5,6 --one-by-one --prune --interval 20s"
 	forceRemove = "force-remove -N 4 --interval 20s"
-	// windowFlag is closed for the first two minutes of a run without clock skew.
-	windowFlag = "00:00-01:00;01:02-24:00"
 	// overrideFlag stands for the --override that ebb has printed last.
 	overrideFlag = "--override=$IDS"
 )
-
-// isWindowClosed reports whether a value of --window forbids a start at a time.
-func isWindowClosed(window string, t time.Time) bool {
-	clock := t.UTC().Format("15:04")
-
-	return window != "" && !slices.ContainsFunc(strings.Split(window, ";"), func(span string) bool {
-		from, to, _ := strings.Cut(span, "-")
-		return from <= clock && clock < to
-	})
-}
 
 var scenarios = []*scenario{
 	{name: "scale-in", stores: []storeID{5, 6}, steps: []step{{args: "scale-in -N 5,6"}}},
@@ -179,7 +167,7 @@ var scenarios = []*scenario{
 		{args: "cancel-offline -N 6 -u $PD", byOther: true, before: func(w *world) { w.pd.Elect(1) }},
 	}},
 	{name: "replace", stores: []storeID{5, 6}, steps: []step{
-		{args: "scale-in -N 5,6 --one-by-one --to 2 --rate 10 --interval 20s --yes"},
+		{args: "scale-in -N 5,6 --one-by-one --to 2 --interval 20s --yes"},
 	}},
 	{name: "reattach", stores: []storeID{4, 5, 6}, steps: []step{
 		{args: "scale-in -N 4,5,6 --one-by-one --interval 20s --yes", killAfter: 15 * time.Second},
@@ -190,11 +178,8 @@ var scenarios = []*scenario{
 		{args: "scale-in -N 6 --prune --interval 20s --yes", exitCodes: []int{11}},
 		{args: "scale-in -N 6 --prune --interval 20s --yes " + overrideFlag},
 	}},
-	{name: "window", stores: []storeID{6}, steps: []step{
-		{args: "scale-in -N 6 --window " + windowFlag + " --interval 20s --yes"},
-	}},
-	{name: "throttle", stores: []storeID{6}, setUp: setOffline, steps: []step{
-		{args: "tune --rate 5 --interval 20s -u $PD", byOther: true, killAfter: 10 * time.Second},
+	{name: "tune", stores: []storeID{6}, setUp: setOffline, steps: []step{
+		{args: "tune --speed max --interval 20s -u $PD", byOther: true, killAfter: 10 * time.Second},
 		{args: "scale-in -N 6 --wait --interval 20s --yes"},
 	}},
 	{name: "pause", stores: []storeID{6}, setUp: setOffline, steps: []step{

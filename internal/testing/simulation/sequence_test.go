@@ -40,18 +40,18 @@ var knownSequences = []string{
 		"the disk of store 3 fills up; alice: ebb resume -N 5 --yes; 3 minutes pass; alice: ebb resume -N 5 --yes",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; store 4 dies; bob: ebb force-remove -N 4 --accept-risk unfenced --cluster-id $ID --yes; " +
 		"PD loses its data; bob: ebb pd restore --yes",
-	"PD 8.5; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; alice: ebb resume --yes; 3 minutes pass; " +
+	"PD 8.5; alice: ebb scale-in -N 5 --to 2 --prune; the oldest process is killed; alice: ebb resume --yes; 3 minutes pass; " +
 		"the oldest process is killed; bob: ebb cancel-offline -N 6 --yes",
-	"PD 8.5; alice: ebb scale-in -N 5 --window 00:00-01:01;01:04-24:00 --prune --yes; bob: ebb tune --rate 1 --yes; " +
+	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; bob: ebb pause --for 2m --yes; bob: ebb pause --for 2m --yes; " +
 		"the oldest process is killed",
-	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; tiup prunes the Tombstone stores; " +
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --yes; tiup prunes the Tombstone stores; " +
 		"alice: ebb resume --yes; store 3 dies; a timer repeats the first command; " +
 		"bob: ebb scale-in -N 1 --to 4 --prune --yes; bob: ebb resume; bob: ebb prune --yes; " +
 		"a timer repeats the first command; the oldest process gets Ctrl-C; bob: ebb prune --yes; " +
 		"the oldest process is killed",
-	"PD 8.5; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; bob: ebb pause --for 1h --yes; " +
+	"PD 8.5; alice: ebb scale-in -N 5 --to 2 --prune; the oldest process is killed; bob: ebb pause --for 1h --yes; " +
 		"alice: ebb resume -N 5 --yes",
-	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the oldest process is killed; bob: ebb tune --rate 1 --yes",
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the oldest process is killed; bob: ebb pause --for 2m --yes",
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb cancel-offline -N 6 --yes; 3 minutes pass; " +
 		"a timer repeats the first command",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pd backup; PD loses its data; bob: ebb pd restore --yes; " +
@@ -62,12 +62,12 @@ var knownSequences = []string{
 		"bob: ebb pd restore --yes; bob: ebb pd resume --yes",
 	"PD 8.5; alice: ebb scale-in -N 127.70.0.5 --to 2 --prune --yes; PD evicts the leaders of the slow store 8; store 4 dies",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pause --for 1h --yes; store 4 dies; bob: ebb scale-in -N 4 --yes",
-	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; pd-ctl scales in store 3",
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --yes; pd-ctl scales in store 3",
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the disk of store 3 fills up",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pause --for 1h --yes; bob: ebb pd backup; PD loses its data; " +
 		"bob: ebb pd restore --yes; bob: ebb pd resume --yes",
 	"PD 8.5; alice: ebb scale-in -N 5 --to 2 --yes; the oldest process is killed; 3 minutes pass; alice: ebb resume --yes",
-	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; bob: ebb prune --yes; alice: ebb resume --yes; " +
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --yes; bob: ebb prune --yes; alice: ebb resume --yes; " +
 		"tiup prunes the Tombstone stores; the oldest process gets Ctrl-C; the oldest process is killed; " +
 		"the oldest process gets Ctrl-C; alice: ebb resume --yes; pd-ctl cancels the scale-in of store 5; " +
 		"a timer repeats the first command",
@@ -88,7 +88,7 @@ var knownSequences = []string{
 		"alice: ebb resume --yes; alice: ebb resume -N 6 --yes",
 	// resume ends a pause and finishes one job, but also names the store of a running job.
 	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; the oldest process is killed; bob: ebb pause --for 1h --yes; " +
-		"bob: ebb scale-in -N 6 --window 12:00-13:00 --yes; alice: ebb resume -N 5,6 --yes; 3 minutes pass",
+		"bob: ebb scale-in -N 6 --wait --yes; alice: ebb resume -N 5,6 --yes; 3 minutes pass",
 	// A store is cancelled while resume waits for the lease of its job.
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; alice: ebb resume -N 5 --yes; bob: ebb cancel-offline -N 5 --yes",
 	// An override without --prune does not revive the deletion.
@@ -132,10 +132,10 @@ var knownSequences = []string{
 	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb pause --for 1h --yes; " +
 		"bob: ebb scale-in -N 1 --to 4 --prune --yes; 3 minutes pass",
 	// A target store leaves after its job has started.
-	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; 3 minutes pass; pd-ctl scales in store 3",
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --yes; 3 minutes pass; pd-ctl scales in store 3",
 	// Another tool stops a queue that no process runs.
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --speed max --yes; the oldest process is killed; " +
-		"pd-ctl cancels the scale-in of store 5; bob: ebb tune --rate 1 --yes",
+		"pd-ctl cancels the scale-in of store 5; bob: ebb pause --for 2m --yes",
 	// A later job takes over the stores of a stopped one.
 	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb cancel-offline -N 5 --yes; " +
 		"a timer repeats the first command; the operator adds the printed override",
@@ -423,14 +423,14 @@ func (w *world) perform(action string) time.Duration {
 	return do(w)
 }
 
-// checkStatusCommands verifies what the status commands say, if a scale-in can be paused. A window can open or
-// close just then, so a statement is untrue only if it is repeated after ebb has had time to react.
+// checkStatusCommands verifies what the status commands say, if a scale-in can be paused. A pause can end
+// just then, so a statement is untrue only if it is repeated after ebb has had time to react.
 func (w *world) checkStatusCommands() {
 	mayBePaused := false
 
 	w.locked(func() {
 		mayBePaused = !w.isPDLost() && slices.ContainsFunc(w.processes, func(p *process) bool {
-			return p.line.command() == "pause" || p.line.has("--window")
+			return p.line.command() == "pause"
 		})
 	})
 

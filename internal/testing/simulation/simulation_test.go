@@ -72,7 +72,7 @@ var regressions = []string{
 	"replace,1,etcd put /ebb/lock,1,killed",
 	"tune-max,1,DELETE /store/N,1,cancel-first",
 	"keep-data,1,etcd put /ebb/running,1,cancel-first",
-	"pause,2,sleep,5,throttle",
+	"pause,2,sleep,5,pause",
 	"cancel,2,etcd put /ebb/lock,1,request-fails",
 	"cancel,2,etcd put /ebb/lock,1,lock-corrupted",
 	"dead-host,1,etcd put /ebb/lock,1,lock-corrupted",
