@@ -37,7 +37,7 @@ var transcriptScenarios = map[string]func(*transcript){
 	},
 	"interrupt": func(s *transcript) {
 		s.startStore()
-		s.interrupt("scale-in prod -N 4 --to 5 --prune", 30*time.Second)
+		s.interrupt("scale-in prod -N 4 --prune", 30*time.Second)
 	},
 	"stuck": func(s *transcript) {
 		s.onSleep = func() { s.pd.SetConfig("replica-schedule-limit", 0) }
