@@ -16,7 +16,6 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
-	"ebb/internal/operation/scalein"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
@@ -87,7 +86,7 @@ func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
 
 	if speed != job.DefaultSpeed {
 		return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-			return scalein.SpeedUp(ctx, r, scalein.Options{Names: o.nodes, Speed: speed, Runtime: o.runtime()})
+			return throttle.SpeedUp(ctx, r, throttle.SpeedOptions{Names: o.nodes, Speed: speed, Timeout: o.timeout, Interval: o.interval})
 		})
 	}
 

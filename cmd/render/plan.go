@@ -24,6 +24,7 @@ var planTitleFormats = map[string]string{
 	change.OpPrune:         "prune %s",
 	change.OpFence:         "fence %s",
 	change.OpForceRemove:   "remove %s by force",
+	change.OpTune:          "speed up the scale-in of %s",
 }
 
 // Plan prints the result of the preflight checks. If they allow the plan, it also prints the changes,
@@ -68,8 +69,8 @@ func Plan(o *ui.Output, plan *change.Plan) {
 		Replicas(o, plan.Replicas)
 		o.Printf("Nothing was changed.\n")
 
-	case plan.View.IsSpeedOnly:
-		printSpeedUp(o, plan, pending)
+	case plan.Command == change.OpTune && !plan.View.Speed.IsZero():
+		printSpeedUp(o, plan)
 
 	case plan.Command == change.OpScaleIn:
 		printScaleIn(o, plan, pending)
@@ -101,7 +102,7 @@ func describePurpose(plan *change.Plan, pending []change.Step) string {
 		words = "rebuild %s"
 	case plan.Command != change.OpScaleIn:
 	case !view.Speed.IsZero() && !slices.ContainsFunc(pending, isOfflineStep):
-		words = "speed up the scale-in of %s"
+		words = planTitleFormats[change.OpTune]
 	case view.HasStarted:
 		words = "continue the scale-in of %s"
 	}

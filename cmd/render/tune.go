@@ -88,16 +88,14 @@ func formatLimit(l limits.EffectiveLimit) string {
 }
 
 // printSpeedUp prints the plan for the speed of a scale-in that is already running.
-func printSpeedUp(o *ui.Output, plan *change.Plan, pending []change.Step) {
+func printSpeedUp(o *ui.Output, plan *change.Plan) {
 	printFact(o, "Speed", plan.View.Speed)
-	printFact(o, "Pause", plan.View.Pause...)
 
 	if plan.Forecast != nil {
 		printFact(o, "Duration", describeDuration(plan.Forecast, &plan.View)...)
 	}
 
 	printFact(o, "Undo", "press Ctrl-C to stop raising the speed; the scale-in continues")
-	printSteps(o, pending)
 	o.Blank()
 	o.Hang("", plan.View.FollowUp)
 }

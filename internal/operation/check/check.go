@@ -194,9 +194,6 @@ func (p *planner) offerDeadStoresAlone(findings []finding.Finding) {
 	}
 }
 
-// VariantDestroyed identifies the warning that a leaving store is marked as destroyed.
-const VariantDestroyed = "destroyed"
-
 // checkStoreState checks that the state of a store allows a scale-in.
 func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 	const copies = "; PD will copy the Regions that still have a majority from their other replicas"
@@ -212,7 +209,7 @@ func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 		f.Remediation = p.Request.AdviseOnTombstone(s.ID,
 			advice.New("to clean up its host, if needed: %v", advice.Prune.On(p.Request.ClusterArgs, s.ID)))
 	case s.Leaving() && s.PhysicallyDestroyed:
-		f.Variant = VariantDestroyed
+		f.Variant = "destroyed"
 		f.Summary = "is being scaled in and was removed by force, which cannot be cancelled"
 	case s.Leaving():
 		f.Result, f.Summary = finding.OK, "is already being scaled in"

@@ -149,13 +149,8 @@ func (o *operation) startsNow(leaving reconcile.Stores, isPaused bool) bool {
 
 // spec returns the desired state that the options describe.
 func (o *operation) spec(stores reconcile.Stores) job.Spec {
-	entries := stores.Specs(o.Target)
-	if o.request != nil {
-		entries = o.request.Entries(stores)
-	}
-
 	return job.Spec{
-		Stores:        entries,
+		Stores:        o.request.Entries(stores),
 		AcceptedRisks: o.Risks,
 		OneByOne:      o.OneByOne,
 		EvictLeader:   o.EvictLeader,
@@ -176,13 +171,6 @@ func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *r
 		} else if o.Target.HasReached(job.Tombstone) {
 			plan.SetFollowUp("ebb will wait, and intervene if the migration stalls without a cause.")
 		}
-	}
-
-	if o.request == nil {
-		// How a store has come to leave does not matter for its speed.
-		plan.Findings = lists.Without(plan.Findings, func(f finding.Finding) bool { return f.Variant == check.VariantDestroyed })
-		plan.View.IsSpeedOnly = true
-		question = "Speed up the scale-in"
 	}
 
 	if o.isQueue(leaving) {
@@ -291,9 +279,7 @@ func (o *operation) planOffline(
 	req.EvictLeader, req.Risks = spec.EvictLeader, spec.AcceptedRisks
 	req.Watched, req.RemovesDeadStores = o.Target.HasReached(job.Tombstone), o.removesDeadStores()
 
-	if o.request == nil {
-		req.Topology = ""
-	} else if err := checkMarkable(p, stores); err != nil {
+	if err := checkMarkable(p, stores); err != nil {
 		if !o.removesDeadStores() {
 			return nil, err
 		}

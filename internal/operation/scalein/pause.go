@@ -4,16 +4,11 @@ import (
 	"context"
 	"slices"
 
-	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
-	"ebb/internal/migration/limits"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
-	"ebb/internal/x/lists"
-	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 
@@ -34,7 +29,7 @@ func (o *operation) addPause(ctx context.Context, sess *session.Session, plan *c
 	}
 
 	if o.Speed != job.DefaultSpeed {
-		plan.Findings = append(plan.Findings, warnOfPause(own, sess, leaving)...)
+		plan.Findings = append(plan.Findings, throttle.WarnOfPause(own, sess, leaving.IDs())...)
 	}
 
 	if !o.removesDeadStores() {
@@ -54,24 +49,4 @@ func (o *operation) addPause(ctx context.Context, sess *session.Session, plan *c
 	}
 
 	return true
-}
-
-// warnOfPause returns a warning if a pause is in force for some of the stores, so that a higher speed has no effect.
-func warnOfPause(own *limits.State, sess *session.Session, leaving reconcile.Stores) []finding.Finding {
-	paused := lists.Where(leaving.IDs(), func(id cluster.StoreID) bool {
-		status, _ := own.StatusOf(id)
-		return status.Effect == limits.InForce
-	})
-	if len(paused) == 0 {
-		return nil
-	}
-
-	return []finding.Finding{{
-		Name:        "paused",
-		Result:      finding.Warning,
-		Stores:      paused,
-		Summary:     "the speed has no effect while the scale-in of " + cluster.StoresText(paused) + " is paused",
-		Remediation: advice.New("first end the pause: %v", advice.Resume.On(sess.ClusterArgs, paused...)),
-		SpeedOnly:   true,
-	}}
 }

@@ -1,5 +1,5 @@
-// Package scalein takes stores offline and follows them to a target phase. It implements scale-in, the
-// resumption of its job, and the form of tune that keeps running beside a scale-in.
+// Package scalein takes stores offline and follows them to a target phase. It implements scale-in, and the
+// resumption of its job.
 package scalein
 
 import (
@@ -56,8 +56,6 @@ type Runtime struct {
 // operation is one run of a scale-in.
 type operation struct {
 	Options
-	// name is the command. request is nil for one that only changes the speed.
-	name    string
 	request *reconcile.JobRequest
 	// forecast is that of the plan, or nil.
 	forecast *placement.Forecast
@@ -146,7 +144,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 
 	opts.OneByOne = request.Decision.OneByOne
 
-	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, request.Nodes)
+	return (&operation{Options: opts, request: request}).run(ctx, r, request.Nodes)
 }
 
 // checkTargetsUsable returns an error if a target store cannot receive Regions now, or would not keep them.
@@ -186,16 +184,16 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 	}
 	opts.Prune = prune.Options{Cleanup: spec.Cleanup, KeepMonitoring: !spec.RemovesTargets()}
 
-	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, request.Nodes)
+	return (&operation{Options: opts, request: request}).run(ctx, r, request.Nodes)
 }
 
 // removesDeadStores reports whether the command names only dead stores.
 func (o *operation) removesDeadStores() bool {
-	return o.request != nil && o.request.Command.RemovesDeadStores
+	return o.request.Command.RemovesDeadStores
 }
 
 // continuesJob reports whether an earlier run has stored the job.
-func (o *operation) continuesJob() bool { return o.request != nil && o.request.Decision.IsRepeated }
+func (o *operation) continuesJob() bool { return o.request.Decision.IsRepeated }
 
 func (o *Options) isUnattended() bool {
 	return o.Target == job.Removed || o.OneByOne || len(o.To) > 0
@@ -209,7 +207,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		resume = drain.AdviseWatching(r.Session(), nodes)
 	}
 
-	o.monitor = &drain.Monitor{Operation: o.name, Interval: o.Interval, WithoutEbb: o.describeDependentWork(len(nodes) > 1)}
+	o.monitor = &drain.Monitor{Operation: change.OpScaleIn, Interval: o.Interval, WithoutEbb: o.describeDependentWork(len(nodes) > 1)}
 	o.throttler = drain.NewThrottler(o.monitor, o.removesDeadStores())
 	o.edits = &editRepeater{target: o.Target, isSettled: make(map[edit]bool)}
 	o.tuner = drain.NewTuner(&r.Session().Env, o.monitor, o.Speed)
@@ -218,9 +216,9 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	started := r.Session().Env.Now()
 
 	err := r.Run(ctx, reconcile.Operation{
-		Name:           o.name,
+		Name:           change.OpScaleIn,
 		Target:         o.Target,
-		AuditTarget:    o.auditTarget(),
+		AuditTarget:    o.Target.String(),
 		Job:            o.request,
 		Propose:        o.propose,
 		Tasks:          o.tasks(),
@@ -244,15 +242,6 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	o.conclude(ctx, r, started, err)
 
 	return err
-}
-
-// auditTarget names the target phase in the audit log.
-func (o *operation) auditTarget() string {
-	if o.request == nil {
-		return ""
-	}
-
-	return o.Target.String()
 }
 
 // describeDependentWork returns a clause for each option that has no effect without this process.

@@ -88,7 +88,7 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 
 		return append(lines, "balancing of the other stores will be suspended; if ebb is killed, PD chooses the targets again")
 
-	case len(empty) > 0 && unsupported == nil && o.request != nil && o.request.Resumed == nil: // only ebb scale-in has the flag
+	case len(empty) > 0 && unsupported == nil && o.request.Resumed == nil: // only ebb scale-in has the flag
 		lines = append(lines, fmt.Sprintf("%s %s almost empty; to copy each replica only once, add %v",
 			cluster.StoresText(empty), humanize.PluralWord(len(empty), "is", "are"), advice.To(empty...)))
 	}

@@ -33,7 +33,7 @@ type PauseOptions struct {
 // Pause stops the migration of stores until a time, and keeps queued stores from starting. It refuses while
 // Regions need a repair.
 func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) error {
-	nodes, err := FindActive(ctx, r.Session(), change.OpPause, opts.Names)
+	nodes, err := findActive(ctx, r.Session(), change.OpPause, opts.Names)
 	if err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ func listUnfinished(ctx context.Context, r *reconcile.Reconciler) []topology.Nod
 		return stores.Except(func(s reconcile.Store) bool { return s.HasLeft() || s.Phase.HasReached(job.Tombstone) }).Nodes()
 	}
 
-	nodes, _ := FindActive(ctx, r.Session(), change.OpTune, nil) // the command has succeeded, so an error only shortens its report
+	nodes, _ := findActive(ctx, r.Session(), change.OpTune, nil) // the command has succeeded, so an error only shortens its report
 
 	return nodes
 }

@@ -1,5 +1,5 @@
-// Package throttle implements the commands that edit the wishes for store limits, and then exit: pause, and tune
-// unless it has to keep running. Package limits turns the wishes into store limits.
+// Package throttle implements pause and tune, which edit the wishes for store limits. Package limits turns the wishes
+// into store limits.
 package throttle
 
 import (
@@ -22,9 +22,9 @@ import (
 	"ebb/topology"
 )
 
-// FindActive returns the named stores, which must be leaving or queued; without names, all such stores. It returns
+// findActive returns the named stores, which must be leaving or queued; without names, all such stores. It returns
 // a refusal of the operation if there is none.
-func FindActive(ctx context.Context, sess *session.Session, operation string, names []string) ([]topology.Node, error) {
+func findActive(ctx context.Context, sess *session.Session, operation string, names []string) ([]topology.Node, error) {
 	jobs, err := reconcile.LoadJobs(ctx, sess)
 	if err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func findUnfollowed(ctx context.Context, sess *session.Session, ids []cluster.St
 // hasRunningScaleIn reports whether one of the operations is running, and applies the limits of a store.
 func hasRunningScaleIn(operations []state.Operation, id cluster.StoreID) bool {
 	return slices.ContainsFunc(operations, func(o state.Operation) bool {
-		return o.Result == state.Running && (o.Command == change.OpScaleIn || strings.HasPrefix(o.Command, FollowerPrefix)) &&
+		return o.Result == state.Running && (o.Command == change.OpScaleIn || strings.HasPrefix(o.Command, followerPrefix)) &&
 			slices.ContainsFunc(o.Stores, func(s state.StoreRef) bool { return s.ID == id })
 	})
 }

@@ -16,7 +16,7 @@ func TestHasRunningScaleIn(t *testing.T) {
 		want            bool
 	}{
 		{"running scale-in", change.OpScaleIn, state.Running, 5, true},
-		{"raised speed", FollowerPrefix + "speed auto", state.Running, 5, true},
+		{"raised speed", followerPrefix + "speed auto", state.Running, 5, true},
 		{"no longer running", change.OpScaleIn, "", 5, false},
 		{"another store", change.OpScaleIn, state.Running, 6, false},
 		{"a command that exits after its edit", change.OpTune, state.Running, 5, false},

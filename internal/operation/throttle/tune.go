@@ -17,8 +17,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// FollowerPrefix begins the name under which the audit log shows a tune that keeps running. Its flag follows.
-const FollowerPrefix = change.OpTune + " --"
+// followerPrefix begins the name under which the audit log shows a tune that keeps running. Its flag follows.
+const followerPrefix = change.OpTune + " --"
 
 // TuneOptions configure [Tune].
 type TuneOptions struct {

@@ -113,9 +113,8 @@ type View struct {
 	HasStarted bool
 	// AfterChanges is set if the command has already changed something before this plan.
 	AfterChanges bool
-	// Speed describes the speed with --speed. IsSpeedOnly is set if the plan omits the rest of the scale-in.
-	Speed       advice.Advice
-	IsSpeedOnly bool
+	// Speed describes the speed with --speed.
+	Speed advice.Advice
 	// Repair is nil unless the plan replaces the replicas of dead stores.
 	Repair *RepairView
 	// Pause describes the pause of a scale-in, and Targets the stores that receive its Regions. Each has one sentence
