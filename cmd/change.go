@@ -10,7 +10,6 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/operation/scalein"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/pd/backup"
 	"ebb/internal/plan/change"
@@ -224,8 +223,4 @@ type waitOptions struct {
 func (w *waitOptions) register(c *cobra.Command) {
 	c.Flags().DurationVar(&w.timeout, "timeout", 0, "stop waiting after `DURATION` (0: no limit); the scale-in continues")
 	c.Flags().DurationVar(&w.interval, "interval", 2*time.Second, "poll PD every `DURATION`")
-}
-
-func (w *waitOptions) runtime() scalein.Runtime {
-	return scalein.Runtime{Timeout: w.timeout, Interval: w.interval}
 }

@@ -14,10 +14,8 @@ import (
 type forceRemoveOptions struct {
 	fenceOptions
 	waitOptions
-	risks          []string
-	keepMonitoring bool
-	rebuild        bool
-	speed          string
+	intentFlags
+	risks []string
 }
 
 func newForceRemoveCommand(env *Env) *cobra.Command {
@@ -62,19 +60,18 @@ still replaces the peers, but the other steps wait until you repeat the command.
 				)
 			}
 
-			if opts.rebuild && opts.hook != "" {
-				return failure.InvalidInput.New("--rebuild needs the host, and never powers it off", "omit --fence-hook")
-			}
-
-			speed, err := parseSpeed(c, opts.speed)
+			intent, err := opts.parse(c, opts.nodes)
 			if err != nil {
 				return err
 			}
 
+			if intent.Rebuild && opts.hook != "" {
+				return failure.InvalidInput.New("--rebuild needs the host, and never powers it off", "omit --fence-hook")
+			}
+
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler, f fence.Options) error {
-				return forceremove.Run(ctx, r, forceremove.Options{
-					Fence: f, Reporter: opts.reporter, Risks: opts.risks, Timeout: opts.timeout, Interval: opts.interval,
-					KeepMonitoring: opts.keepMonitoring, Rebuild: opts.rebuild, Speed: speed,
+				return forceremove.Run(ctx, r, intent, opts.risks, forceremove.Options{
+					Fence: f, Reporter: opts.reporter, Timeout: opts.timeout, Interval: opts.interval,
 				})
 			})
 		},
@@ -82,13 +79,11 @@ still replaces the peers, but the other steps wait until you repeat the command.
 
 	opts.fenceOptions.register(c)
 	opts.waitOptions.register(c)
-	registerKeepMonitoring(c, &opts.keepMonitoring)
+	opts.intentFlags.register(c)
 	opts.registerDigest(c)
 	opts.registerOverride(c)
 	opts.registerNotify(c)
 	registerRisks(c, &opts.risks)
-	registerSpeed(c, &opts.speed)
-	c.Flags().BoolVar(&opts.rebuild, "rebuild", false, "replace a TiKV store with an empty one on its host")
 
 	return c
 }

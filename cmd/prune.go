@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/operation/prune"
@@ -14,15 +13,8 @@ import (
 
 type pruneOptions struct {
 	changeOptions
-	teardown teardownFlags
-}
-
-// teardownFlags are the flags that prune and scale-in --prune share.
-type teardownFlags struct {
-	keepMonitoring bool
-	keepData       bool
-	cleanup        string
-	confirmedDirs  []string
+	intentFlags
+	confirmedDirs []string
 }
 
 // keepTombstoneRecordHint explains why the last step of a manual cleanup is not remove-tombstone.
@@ -72,13 +64,23 @@ host or its disk is dead. ebb then stops and disables the service if it can.
   ebb prune prod -N 10.0.1.7:20160 --cleanup=never`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			teardown, err := opts.teardown.parse(opts.nodes)
+			intent, err := opts.parse(c, opts.nodes)
+			if err != nil {
+				return err
+			}
+
+			confirmed, err := parseConfirmedDirs(opts.confirmedDirs)
 			if err != nil {
 				return err
 			}
 
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return opts.prune(ctx, env, r, teardown)
+				names, err := opts.selectNodes(ctx, env, r)
+				if err != nil {
+					return err
+				}
+
+				return prune.Run(ctx, r, intent, prune.Options{Names: names, Confirmed: confirmed})
 			})
 		},
 	}
@@ -88,66 +90,39 @@ host or its disk is dead. ebb then stops and disables the service if it can.
 	opts.registerOverride(c)
 	opts.registerNotify(c)
 	registerSSHFlags(c, &opts.SSH)
-	opts.teardown.register(c)
+	opts.intentFlags.register(c)
+	registerConfirmDir(c, &opts.confirmedDirs)
 
 	return c
 }
 
-// teardownFlagNames are the flags that teardownFlags registers.
-var teardownFlagNames = []string{"cleanup", "confirm-dir", "keep-data", "keep-monitoring"}
-
-func (f *teardownFlags) register(c *cobra.Command) {
-	registerKeepMonitoring(c, &f.keepMonitoring)
-	c.Flags().BoolVar(&f.keepData, "keep-data", false, "move the store's files aside instead of deleting them")
-	c.Flags().StringVar(&f.cleanup, "cleanup", "now", "`WHEN` to delete the files: now, later (if not possible now) or never")
-	completeValues(c, "cleanup", "now", "later", "never")
-	c.Flags().StringArrayVar(&f.confirmedDirs, "confirm-dir", nil,
-		"delete the store's files in `HOST:PATH` without proof of ownership (repeatable)")
+func registerConfirmDir(c *cobra.Command, values *[]string) {
+	c.Flags().StringArrayVar(values, "confirm-dir", nil, "delete the store's files in `HOST:PATH` without proof of ownership (repeatable)")
 }
 
-func registerKeepMonitoring(c *cobra.Command, keep *bool) {
-	c.Flags().BoolVar(keep, "keep-monitoring", false, "keep the stores in Prometheus's list of targets")
-}
-
-// parse validates the flags. nodes are the values of -N.
-func (f *teardownFlags) parse(nodes []string) (prune.Options, error) {
-	cleanup, isKnown := map[string]job.Cleanup{"now": job.CleanupNow, "later": job.CleanupLater, "never": job.CleanupNever}[f.cleanup]
-	opts := prune.Options{Cleanup: cleanup, KeepData: f.keepData, KeepMonitoring: f.keepMonitoring}
-
-	switch {
-	case !isKnown:
-		return opts, failure.InvalidInput.Wrap(fmt.Errorf("invalid value %q for --cleanup", f.cleanup), "use now, later or never")
-	case cleanup == job.CleanupNever && len(nodes) == 0:
-		return opts, failure.InvalidInput.New("--cleanup=never requires -N", "select the nodes whose files should stay with -N")
-	}
-
-	for _, value := range f.confirmedDirs {
+func parseConfirmedDirs(values []string) (dirs []prune.HostDir, err error) {
+	for _, value := range values {
 		dir, err := prune.ParseHostDir(value)
 		if err != nil {
-			return opts, failure.InvalidInput.Wrap(fmt.Errorf("--confirm-dir: %w", err), "use HOST:PATH, such as 10.0.1.7:/data/tikv-20160")
+			return nil, failure.InvalidInput.Wrap(fmt.Errorf("--confirm-dir: %w", err), "use HOST:PATH, such as 10.0.1.7:/data/tikv-20160")
 		}
 
-		opts.Confirmed = append(opts.Confirmed, dir)
+		dirs = append(dirs, dir)
 	}
 
-	return opts, nil
+	return dirs, nil
 }
 
-func (o *pruneOptions) prune(ctx context.Context, env *Env, r *reconcile.Reconciler, opts prune.Options) error {
-	opts.Names = o.nodes
-
-	if len(o.nodes) == 0 && !o.dryRun && o.canPickStores(env) {
-		candidates, err := prune.Candidates(ctx, r.Session())
-		if err != nil {
-			return err
-		}
-
-		if len(candidates) > 0 {
-			if opts.Names, err = pickNodes(ctx, env, r, "Which nodes do you want to prune?", candidates); err != nil {
-				return err
-			}
-		}
+// selectNodes returns the values of -N, or the nodes that the user picks. It returns nil to prune all candidates.
+func (o *pruneOptions) selectNodes(ctx context.Context, env *Env, r *reconcile.Reconciler) ([]string, error) {
+	if len(o.nodes) > 0 || o.dryRun || !o.canPickStores(env) {
+		return o.nodes, nil
 	}
 
-	return prune.Run(ctx, r, opts)
+	candidates, err := prune.Candidates(ctx, r.Session())
+	if err != nil || len(candidates) == 0 {
+		return nil, err
+	}
+
+	return pickNodes(ctx, env, r, "Which nodes do you want to prune?", candidates)
 }

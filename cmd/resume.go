@@ -96,7 +96,7 @@ func (o *resumeOptions) runJob(ctx context.Context, r *reconcile.Reconciler, req
 		return prune.Resume(ctx, r, request)
 
 	case j.Command == change.OpScaleIn:
-		return scalein.Resume(ctx, r, request, o.runtime())
+		return scalein.RunRequest(ctx, r, request, scalein.Runtime{Timeout: o.timeout, Interval: o.interval})
 
 	default:
 		return failure.Refused.Wrap(fmt.Errorf("resume job %s: unknown operation %s", j.ID, j.Command),

@@ -3,7 +3,6 @@ package cmd
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -19,16 +18,9 @@ import (
 type scaleInOptions struct {
 	changeOptions
 	waitOptions
-	prune         bool
-	oneByOne      bool
-	evictLeader   bool
-	wait          bool
+	intentFlags
 	risks         []string
-	speedName     string
-	speed         job.Speed
-	to            []string
-	teardownFlags teardownFlags
-	teardown      prune.Options
+	confirmedDirs []string
 }
 
 func newScaleInCommand(env *Env) *cobra.Command {
@@ -56,29 +48,21 @@ is safe; to resume, run the same command again. See also ebb help unattended
   ebb scale-in prod -N 10.0.1.7,10.0.1.8 --one-by-one --speed auto`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			var err error
-			if opts.speed, err = parseSpeed(c, opts.speedName); err != nil {
+			intent, err := opts.parse(c, opts.nodes)
+			if err != nil {
 				return err
 			}
 
-			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.speed != job.DefaultSpeed
-			if opts.prune {
-				opts.prunes = true
-			}
-
-			if i := slices.IndexFunc(teardownFlagNames, c.Flags().Changed); i >= 0 && !opts.prune {
-				name := "--" + teardownFlagNames[i]
-				return failure.InvalidInput.New(name+" has no effect without --prune", "add --prune, or remove %s", name)
-			}
-
-			if opts.teardown, err = opts.teardownFlags.parse(opts.nodes); err != nil {
+			confirmed, err := parseConfirmedDirs(opts.confirmedDirs)
+			if err != nil {
 				return err
 			}
 
+			opts.prunes = opts.prune
 			opts.ScaleInNames = opts.nodes
 
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return opts.scaleIn(ctx, env, r)
+				return opts.scaleIn(ctx, env, r, intent, confirmed)
 			})
 		},
 	}
@@ -88,20 +72,15 @@ is safe; to resume, run the same command again. See also ebb help unattended
 	opts.registerDigest(c)
 	opts.registerOverride(c)
 	opts.registerNotify(c)
-	c.Flags().BoolVar(&opts.evictLeader, "evict-leader", false, "also evict the stores' leaders immediately")
-	c.Flags().BoolVar(&opts.wait, "wait", false, "wait until the stores are Tombstone")
-	c.Flags().BoolVar(&opts.prune, "prune", false, "wait, then delete the stores' services and data")
-	c.Flags().BoolVar(&opts.oneByOne, "one-by-one", false, "scale in one store at a time (implies --wait)")
-	c.Flags().StringSliceVar(&opts.to, "to", nil, "prefer `NODES` as target stores (implies --wait)")
-	registerSpeed(c, &opts.speedName)
-	opts.teardownFlags.register(c)
+	opts.intentFlags.register(c)
+	registerConfirmDir(c, &opts.confirmedDirs)
 	registerRisks(c, &opts.risks)
 	registerSSHFlags(c, &opts.SSH)
 
 	return c
 }
 
-func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Reconciler) error {
+func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Reconciler, intent job.Intent, confirmed []prune.HostDir) error {
 	names, err := o.resolveNodeNames(ctx, env, r)
 	if err != nil {
 		return err
@@ -114,23 +93,7 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Rec
 			"to let PD choose the target stores: %v", advice.Run(env.formatCommand(withoutTo)))
 	}
 
-	opts := scalein.Options{
-		Prune:       o.teardown,
-		Names:       names,
-		Target:      job.Offline,
-		OneByOne:    o.oneByOne,
-		EvictLeader: o.evictLeader,
-		Speed:       o.speed,
-		ToNames:     o.to,
-		Risks:       o.risks,
-		Runtime:     o.runtime(),
-	}
+	runtime := scalein.Runtime{Timeout: o.timeout, Interval: o.interval, Confirmed: confirmed}
 
-	if o.prune {
-		opts.Target = job.Removed
-	} else if o.wait {
-		opts.Target = job.Tombstone
-	}
-
-	return scalein.Run(ctx, r, opts)
+	return scalein.Run(ctx, r, intent, scalein.Options{Names: names, ToNames: o.to, Risks: o.risks, Runtime: runtime})
 }

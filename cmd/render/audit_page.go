@@ -36,7 +36,7 @@ func (a *Audit) WritePage(w io.Writer) error {
 		"latencies":      formatLatencies,
 		"migrated":       formatMigrated,
 		"needsAttention": needsAttention,
-		"options":        func(j jobview.JobView) []string { return jobOptions(&j.Spec) },
+		"options":        func(j jobview.JobView) []string { return jobOptions(j.Job) },
 		"result":         describeRemoval,
 		"time":           a.formatTime,
 		"timeline":       a.listEvents,

@@ -34,10 +34,12 @@ func newTestAudit(text string) *Audit {
 
 	now, store := time.Unix(1000, 0).UTC(), state.StoreRef{ID: 4, Address: text}
 
+	stored := &job.Job{Spec: job.Spec{AcceptedRisks: []string{text}}}
+
 	return &Audit{Cluster: cluster.Ref{Name: text}, HasRecords: true, Now: now, History: &audit.History{
 		ScaleIns:   sampling.ScaleIns(samples, now),
 		Operations: []state.Operation{{Command: text, Actor: text, Reason: text, Result: text, Error: text, Note: text}},
-		Jobs:       []jobview.JobView{{ID: text, Command: text, Actor: text, Reason: text, Spec: job.Spec{AcceptedRisks: []string{text}}}},
+		Jobs:       []jobview.JobView{{ID: text, Command: text, Actor: text, Reason: text, Job: stored, Spec: stored.Spec}},
 		Stores: []*audit.StoreHistory{{
 			StoreRef: store, State: audit.StateRemoved, FilesLeft: true, StartedAt: now, StartedBy: text, Reason: text,
 			Host:  state.RemovedHost{ID: 4, Address: text, Actor: text, Abandoned: true},

@@ -53,34 +53,26 @@ func JobApproval(o *ui.Output, j *job.Job, now time.Time) {
 		o.Hang("  Reason    ", j.Reason)
 	}
 
-	if options := jobOptions(&j.Spec); options != nil {
+	if options := jobOptions(j); len(options) > 0 {
 		o.Hang("  Options   ", strings.Join(options, " "))
 	}
 }
 
-// jobOptions returns the flags that correspond to a spec.
-func jobOptions(spec *job.Spec) []string {
-	var options []string
+// jobOptions returns the flags of a job, apart from those of the target phase, which the table of its stores shows.
+func jobOptions(j *job.Job) []string {
+	intent := j.Intent()
+	intent.Target = job.Offline
 
-	for _, option := range []struct {
-		isSet bool
-		flag  string
-	}{
-		{spec.HasRebuild(), "--rebuild"},
-		{spec.OneByOne, "--one-by-one"},
-		{spec.EvictLeader, "--evict-leader"},
-		{spec.Speed != job.DefaultSpeed, "--speed " + string(spec.Speed)},
-		{spec.To != nil, advice.To(spec.To...).String()},
-		{spec.Cleanup != job.CleanupNow, "--cleanup=" + string(spec.Cleanup)},
-		{spec.AcceptedRisks != nil, "--accept-risk=" + strings.Join(spec.AcceptedRisks, ",")},
-		{spec.Overrides() != nil, advice.Override(spec.Overrides()...).String()},
-	} {
-		if option.isSet {
-			options = append(options, option.flag)
-		}
+	options := intent.Options()
+	if risks := j.Spec.AcceptedRisks; risks != nil {
+		options = append(options, advice.AcceptRisk(risks...))
 	}
 
-	return options
+	if overrides := j.Spec.Overrides(); overrides != nil {
+		options = append(options, advice.Override(overrides...))
+	}
+
+	return lists.Map(options, advice.Option.String)
 }
 
 // describeTarget returns the target phase of a store, or who cancelled the store.

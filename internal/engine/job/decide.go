@@ -3,7 +3,6 @@ package job
 import (
 	"slices"
 
-	"ebb/internal/plan/change"
 	"ebb/internal/x/lists"
 )
 
@@ -12,19 +11,14 @@ import (
 
 // A Command is what a command line asks for.
 type Command struct {
-	// Operation is scale-in, prune or force-remove.
-	Operation string
-	// Stores are the selected stores, with their target phase, KeepData, LeaveFiles and Rebuild.
+	Intent
+	// Stores are the selected stores, as [Intent.Entry] returns them.
 	Stores []StoreSpec
-	// Overrides are the values of --override.
-	Overrides []string
-	OneByOne  bool
+	// Risks and Overrides are the values of --accept-risk and --override.
+	Risks, Overrides []string
 	// RemovesDeadStores is set for a scale-in that names only dead stores.
 	RemovesDeadStores bool
 }
-
-// Traits returns those of the operation.
-func (c *Command) Traits() change.Traits { return change.TraitsOf(c.Operation) }
 
 // A Decision is what a [Command] may do.
 type Decision struct {
@@ -123,7 +117,7 @@ func (c *Command) Blockers(s *StoreSpec, phase Phase) Protections {
 
 // TeardownBlockers returns the protections that keep the job from removing one of its stores once that is Tombstone.
 func (j *Job) TeardownBlockers(s *StoreSpec) Protections {
-	return (&Command{Operation: j.Command}).Blockers(s, Tombstone)
+	return (&Command{Intent: j.Intent()}).Blockers(s, Tombstone)
 }
 
 // decider has the state of one call of [Decide].

@@ -25,7 +25,7 @@ func parseCommand(line string) job.Command {
 	words := strings.Fields(line)
 	has := func(word string) bool { return slices.Contains(words, word) }
 
-	c := job.Command{Operation: words[0], OneByOne: has("--one-by-one"), RemovesDeadStores: has("dead")}
+	c := job.Command{Intent: job.Intent{Operation: words[0], OneByOne: has("--one-by-one")}, RemovesDeadStores: has("dead")}
 	if c.RemovesDeadStores {
 		c.Operation = "scale-in"
 	}

@@ -147,6 +147,11 @@ const (
 
 var cleanups = []Cleanup{CleanupLater, CleanupNow, CleanupNever}
 
+// Option returns the flag that selects the value. It adds nothing for the default.
+func (c Cleanup) Option() advice.Option {
+	return map[Cleanup]advice.Option{CleanupLater: advice.CleanupLater, CleanupNever: advice.CleanupNever}[c]
+}
+
 // Key identifies a store within a job: its ID, or its node if it has no ID.
 func (s *StoreSpec) Key() string {
 	if s.ID == 0 {
@@ -154,6 +159,11 @@ func (s *StoreSpec) Key() string {
 	}
 
 	return s.ID.String()
+}
+
+// Keys returns the key of each store.
+func Keys(stores []StoreSpec) []string {
+	return lists.Map(stores, func(s StoreSpec) string { return s.Key() })
 }
 
 // HasName reports whether name is the ID, the node, the address or the host of the store.
@@ -277,8 +287,8 @@ func (s *Spec) Target() Phase {
 	return target
 }
 
-// RemovesTargets reports whether the removal from Prometheus is approved for any store.
-func (s *Spec) RemovesTargets() bool {
+// removesTargets reports whether the removal from Prometheus is approved for any store.
+func (s *Spec) removesTargets() bool {
 	return slices.ContainsFunc(s.Stores, func(store StoreSpec) bool { return store.RemoveTargets })
 }
 
@@ -394,34 +404,6 @@ func (j *Job) NeedsTopology() bool {
 	}
 
 	return j.Spec.Target() == Removed
-}
-
-// RepeatCommand returns a command line that does the work of the job for some of its stores. It has no accepted risks and
-// no overrides, because anyone can forge a job, and no flags for the protections, which apply anyway.
-func (j *Job) RepeatCommand(clusterArgs advice.ClusterArgs, stores []StoreSpec) advice.Command {
-	spec := &j.Spec
-	isScaleIn := j.Traits().Drains
-	c := advice.Action(j.Command).On(clusterArgs).WithNodes(lists.Map(stores, func(s StoreSpec) string { return s.Key() })...)
-
-	addIf := func(isSet bool, option advice.Option) {
-		if isSet {
-			c = c.With(option)
-		}
-	}
-
-	isRebuild := j.Traits().Destroys && spec.HasRebuild()
-
-	addIf(isRebuild, advice.Rebuild)
-	addIf(spec.OneByOne, advice.OneByOne)
-	addIf(isScaleIn && spec.Target() == Tombstone && !spec.OneByOne, advice.Wait)
-	addIf(isScaleIn && spec.Target() == Removed, advice.ThenPrune)
-	addIf(spec.Cleanup == CleanupLater, advice.CleanupLater)
-	addIf(!isRebuild && spec.Target() == Removed && !spec.RemovesTargets(), advice.KeepMonitoring)
-	addIf(spec.EvictLeader, advice.EvictLeader)
-	addIf(spec.Speed != DefaultSpeed, advice.Speed(string(spec.Speed)))
-	addIf(len(spec.To) > 0, advice.To(spec.To...))
-
-	return c
 }
 
 // Digest identifies a plan: 32 hexadecimal digits of a SHA-256 sum over the cluster, the operation, the spec

@@ -7,7 +7,6 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/state"
-	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -233,14 +232,14 @@ func (o *Observation) IsStopped(j *Job) bool {
 // ContinueCommand returns the command that does the remaining work of a job.
 func (o *Observation) ContinueCommand(j *Job, clusterArgs advice.ClusterArgs) advice.Command {
 	if o.IsStopped(j) { // ebb resume would start no store
-		return j.RepeatCommand(clusterArgs, o.Remaining(j))
+		return j.RepeatIntent().Command(clusterArgs, Keys(o.Remaining(j))...)
 	}
 
 	c := advice.Resume.On(clusterArgs).With(advice.Job(j.ID))
 	c.NeedsTopology = j.NeedsTopology()
 
 	if slices.ContainsFunc(j.Spec.Stores, func(s StoreSpec) bool { return o.HasApprovalEnded(j, &s) }) { // the whole job would be refused
-		return c.WithNodes(lists.Map(o.Remaining(j), func(s StoreSpec) string { return s.Key() })...)
+		return c.WithNodes(Keys(o.Remaining(j))...)
 	}
 
 	return c

@@ -203,9 +203,7 @@ func (rep *report) summarize(err error, now records) error {
 
 	if rest := session.NodeNames(rep.unfinished.Nodes()); len(rest) > 0 {
 		last := len(lines) - 1
-		cleanUp := advice.New("to clean up: fix the reported problems, then run %v",
-			rep.advisor.withOwnFlags(advice.Prune.On(rep.advisor.clusterArgs).WithNodes(rest...)))
-		lines[last] = failure.AddHint(lines[last], "%v", cleanUp)
+		lines[last] = failure.AddHint(lines[last], "to clean up: fix the reported problems, then run %v", rep.advisor.pruneCommand(rest...))
 	}
 
 	return kind.Wrap(errors.Join(lines...), "")

@@ -178,7 +178,7 @@ func (w *world) run(op reconcile.Operation, ids ...cluster.StoreID) error {
 		jobs, err := reconcile.LoadJobs(ctx, r.Session())
 		w.must(err)
 
-		op.Job, err = r.NewJobRequest(ctx, jobs, reconcile.Selection{Operation: op.Name, Target: op.Target, Names: names, Nodes: nodes})
+		op.Job, err = r.NewJobRequest(ctx, jobs, reconcile.Selection{Intent: job.Intent{Operation: op.Name, Target: op.Target}, Names: names, Nodes: nodes})
 		if err != nil || len(op.Job.Nodes) == 0 {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
+	"ebb/internal/plan/change"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -105,28 +106,41 @@ func (a advisor) isOverrideFutile(d job.StoreDecision) bool {
 // queueCommand returns the command that runs the queue in which a store waits. A refused command stores no
 // protection, so this one repeats the choice to keep the files.
 func (a advisor) queueCommand(d job.StoreDecision) advice.Command {
-	c := d.Queue.RepeatCommand(a.clusterArgs, a.request.Jobs.Remaining(d.Queue))
+	intent := d.Queue.RepeatIntent()
 	asked := (&job.Spec{Stores: a.request.Command.Stores}).Store(d.Entry.ID, d.Entry.Node)
 
 	switch {
-	case !c.Has(advice.ThenPrune): // the command deletes no files
+	case intent.Target != job.Removed: // the command deletes no files
 	case asked.LeaveFiles:
-		c.Options = lists.Without(c.Options, func(o advice.Option) bool { return o == advice.CleanupLater })
-		c = c.With(advice.CleanupNever)
+		intent.Cleanup = job.CleanupNever
 	case asked.KeepData:
-		c = c.With(advice.KeepData)
+		intent.KeepData = true
 	}
 
-	return a.withOwnFlags(c)
+	return a.commandFor(intent, job.Keys(a.request.Jobs.Remaining(d.Queue))...)
 }
 
-// WithOwnFlags adds the SSH flags and the overrides of this command to a removal that continues its work, which would
-// fail without them.
-func (r *Reconciler) WithOwnFlags(c advice.Command) advice.Command { return r.advisor.withOwnFlags(c) }
+// RepeatCommand returns the command line of the job request, without its stores and its risks.
+func (r *Reconciler) RepeatCommand() advice.Command {
+	return r.advisor.commandFor(r.advisor.request.Command.Intent)
+}
 
-func (a advisor) withOwnFlags(c advice.Command) advice.Command {
-	c.ClusterArgs = c.ClusterArgs.WithFlags(a.sshFlags)
+// PruneCommand returns the prune that finishes the work of this command, without its stores.
+func (r *Reconciler) PruneCommand() advice.Command { return r.advisor.pruneCommand() }
 
+func (a advisor) pruneCommand(names ...string) advice.Command {
+	var asked job.Intent
+	if a.request != nil {
+		asked = a.request.Command.Intent
+	}
+
+	return a.commandFor(asked.FinishWith(change.OpPrune, job.CleanupNow), names...)
+}
+
+// commandFor returns the command line of an intent that continues the work of this command. It has the SSH flags and the
+// overrides of this command, and would fail without them.
+func (a advisor) commandFor(intent job.Intent, names ...string) advice.Command {
+	c := intent.Command(a.clusterArgs.WithFlags(a.sshFlags), names...)
 	if a.request == nil || len(a.request.Command.Overrides) == 0 {
 		return c
 	}
@@ -158,8 +172,8 @@ func (a advisor) repeatCommand(nodes []string, options ...advice.Option) advice.
 	if q := a.request; q != nil && q.Resumed != nil {
 		stores := lists.Where(q.Resumed.Spec.Stores, func(s job.StoreSpec) bool { return nodes == nil || slices.Contains(nodes, s.Key()) })
 
-		c := a.withOwnFlags(q.Resumed.RepeatCommand(a.clusterArgs, stores))
-		if risks := q.Resumed.Spec.AcceptedRisks; len(risks) > 0 { // an unverified job has none
+		c := a.commandFor(q.Resumed.RepeatIntent(), job.Keys(stores)...)
+		if risks := q.Command.Risks; len(risks) > 0 { // an unverified job has none
 			c = c.With(advice.AcceptRisk(risks...))
 		}
 

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"ebb/internal/engine/job"
-	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -19,16 +18,12 @@ import (
 
 // Selection is what a command line asks for.
 type Selection struct {
-	Operation string
-	Target    job.Phase
+	Intent job.Intent
 	// Names are the values of -N, or nil if the command selects its stores itself.
 	Names []string
 	Nodes []topology.Node
-
-	OneByOne bool
-	KeepData bool
-	Rebuild  bool
-	Cleanup  job.Cleanup
+	// Risks are the values of --accept-risk.
+	Risks []string
 }
 
 // JobRequest is a command together with what it may do.
@@ -59,18 +54,15 @@ func (r *Reconciler) NewJobRequest(ctx context.Context, jobs *Jobs, selected Sel
 	hasOnlyDeadStores := !namesRemovedStore && session.NamesOnlyDeadStores(r.session.Snap, names, selected.Nodes)
 
 	q := &JobRequest{Jobs: jobs, Command: job.Command{
-		Operation:         selected.Operation,
+		Intent:            selected.Intent,
+		Risks:             selected.Risks,
 		Overrides:         r.shared.config.Overrides,
-		OneByOne:          selected.OneByOne,
-		RemovesDeadStores: change.TraitsOf(selected.Operation).Drains && hasOnlyDeadStores,
+		RemovesDeadStores: selected.Intent.Traits().Drains && hasOnlyDeadStores,
 	}}
 	records := jobs.Records
 
 	for _, s := range newStores(selected.Nodes) {
-		entry := jobs.identify(s, selected.Target)
-		entry.KeepData = selected.KeepData
-		entry.Rebuild = selected.Rebuild
-		entry.LeaveFiles = selected.Cleanup == job.CleanupNever
+		entry := selected.Intent.Entry(jobs.identify(s, selected.Intent.Target))
 
 		// A command without names does not select a cancelled store.
 		if c := jobs.Protections.Of(&entry).Find(job.Protection.IsCancellation); c != nil && len(names) == 0 {
@@ -98,6 +90,7 @@ func (r *Reconciler) NewJobRequest(ctx context.Context, jobs *Jobs, selected Sel
 // decide sets the decision and the nodes of a request.
 func (r *Reconciler) decide(q *JobRequest, records job.Records, nodes []topology.Node) {
 	q.Decision = job.Decide(q.Command, records, q.Jobs.Observation)
+	q.Command.OneByOne = q.Decision.OneByOne
 	r.advisor.request = q
 
 	for _, d := range q.Decision.Stores {
@@ -122,6 +115,11 @@ func (q *JobRequest) DecisionFor(s Store) job.StoreDecision {
 	}
 
 	return job.StoreDecision{IsLeftOut: true}
+}
+
+// Spec returns the spec that approves the request for some of its stores. It lists no deletions.
+func (q *JobRequest) Spec(stores Stores) job.Spec {
+	return q.Command.Spec(q.Entries(stores), q.Command.Risks)
 }
 
 // Entries returns the entries for the job that takes stores of the request to their target. They list no deletions.

@@ -39,7 +39,7 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 	}
 
 	q := &JobRequest{Jobs: jobs, Resumed: &rest, isVerified: isVerified}
-	q.Command = job.Command{Operation: j.Command, OneByOne: j.Spec.OneByOne}
+	q.Command = job.Command{Intent: rest.Intent(), Risks: rest.Spec.AcceptedRisks}
 
 	namesRemovedStore := len(nodes) < len(j.Spec.Stores) // or one that was cancelled
 	hasOnlyDeadStores := !namesRemovedStore && session.NamesOnlyDeadStores(r.session.Snap, nil, nodes)
@@ -78,7 +78,7 @@ func (a advisor) checkApprovedAt(records []cluster.Store, jobs *Jobs, j *job.Job
 			continue
 		}
 
-		renewal := j.RepeatCommand(a.clusterArgs, []job.StoreSpec{s}).With(advice.DryRun)
+		renewal := j.RepeatIntent().Command(a.clusterArgs, s.Key()).With(advice.DryRun)
 
 		return failure.Refused.New(
 			fmt.Sprintf("resume job %s: the approval to force-remove %s has ended, because the store has sent a heartbeat since", j.ID, &s),

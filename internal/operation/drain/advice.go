@@ -99,7 +99,7 @@ func adviseOnProtected(ctx context.Context, r *reconcile.Reconciler, ids []clust
 		return ids
 	}
 
-	prune := job.Command{Operation: change.OpPrune}
+	prune := job.Command{Intent: job.Intent{Operation: change.OpPrune}}
 
 	for _, id := range ids {
 		store := &job.StoreSpec{ID: id, Target: job.Removed}

@@ -21,19 +21,11 @@ import (
 	"ebb/internal/session"
 )
 
-// Options configure [Run].
+// Options configure [Run] and [Resume]. They are not stored in a job.
 type Options struct {
 	Fence fence.Options
 	// Reporter must be set.
 	Reporter Reporter
-	// Risks name the refusals to override.
-	Risks []string
-	// KeepMonitoring leaves the configuration of Prometheus unchanged.
-	KeepMonitoring bool
-	// Rebuild replaces the store with an empty one on the same host, instead of removing its node.
-	Rebuild bool
-	// Speed is how far to raise the store limits while PD replaces the peers.
-	Speed job.Speed
 	// Timeout limits the wait for PD; 0 means no limit. Interval is the polling interval.
 	Timeout, Interval time.Duration
 }
@@ -53,8 +45,8 @@ type command struct {
 }
 
 // Run fences the named stores, marks them as destroyed in PD, waits until PD has replaced their
-// peers, and removes them from the topology.
-func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+// peers, and removes them from the topology. risks are the values of --accept-risk.
+func Run(ctx context.Context, r *reconcile.Reconciler, intent job.Intent, risks []string, opts Options) error {
 	jobs, err := r.LoadJobs(ctx)
 	if err != nil {
 		return err
@@ -65,7 +57,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	if opts.Rebuild {
+	if intent.Rebuild {
 		nodes = selectRebuiltStores(r.Session().Snap, jobs, opts.Fence.Names, nodes)
 	}
 
@@ -76,9 +68,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		}
 	}
 
-	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
-		Operation: change.OpForceRemove, Target: job.Removed, Names: opts.Fence.Names, Nodes: nodes, Rebuild: opts.Rebuild,
-	})
+	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{Intent: intent, Names: opts.Fence.Names, Nodes: nodes, Risks: risks})
 	if err != nil || len(request.Nodes) == 0 {
 		return err
 	}
@@ -86,22 +76,17 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	return run(ctx, r, command{Options: opts, request: request})
 }
 
-// Resume continues a job of force-remove. The risks are those of the job.
+// Resume continues a job of force-remove.
 func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, opts Options) error {
 	if _, err := r.Session().FindStores(session.NodeNames(request.Nodes)); err != nil {
 		return err
 	}
 
-	opts.Risks = request.Resumed.Spec.AcceptedRisks
-	opts.KeepMonitoring = !request.Resumed.Spec.RemovesTargets()
-	opts.Rebuild = request.Resumed.Spec.HasRebuild()
-	opts.Speed = request.Resumed.Spec.Speed
-
 	return run(ctx, r, command{Options: opts, request: request})
 }
 
 func run(ctx context.Context, r *reconcile.Reconciler, c command) error {
-	if c.Rebuild {
+	if c.request.Command.Rebuild {
 		return (&rebuild{command: c}).run(ctx, r)
 	}
 
@@ -115,28 +100,21 @@ func (c *command) showAlternatives(r *reconcile.Reconciler) {
 	}
 }
 
-// repeatCommand returns the command that continues the removal, without the flags that only a rebuild has.
+// repeatCommand returns the command that continues the work.
 func (c *command) repeatCommand(r *reconcile.Reconciler) advice.Command {
-	repeat := r.WithOwnFlags(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(c.request.Nodes)...))
-	if c.KeepMonitoring && !c.Rebuild {
-		repeat = repeat.With(advice.KeepMonitoring)
-	}
-
-	if c.Speed == job.DefaultSpeed {
-		return repeat
-	}
-
-	return repeat.With(advice.Speed(string(c.Speed)))
+	return r.RepeatCommand().WithStores(session.StoreIDs(c.request.Nodes)...)
 }
 
 // newMonitor returns the monitor of the stores, and the tasks that run while PD replaces their peers.
 func (c *command) newMonitor(r *reconcile.Reconciler) (*drain.Monitor, []reconcile.Task) {
+	speed := c.request.Command.Speed
+
 	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: c.Interval}
-	if c.Speed != job.DefaultSpeed {
+	if speed != job.DefaultSpeed {
 		monitor.WithoutEbb = []string{drain.WithoutTuner}
 	}
 
-	tuner := drain.NewTuner(&r.Session().Env, monitor, c.Speed)
+	tuner := drain.NewTuner(&r.Session().Env, monitor, speed)
 
 	return monitor, []reconcile.Task{monitor.WaitForTombstone(job.Removed), monitor.Unblock(), tuner.Task(), tuner.RestoreTask()}
 }
@@ -171,12 +149,12 @@ func (c *command) newConfirmation(p *reconcile.Pass, planner *planner, report *d
 
 	report = cmp.Or(report, new(diagnose.Report))
 	plan.Replicas = report.Replicas
-	drain.PlanSpeed(p.Session, plan.Plan, report.Forecast, c.Speed, true)
+	drain.PlanSpeed(p.Session, plan.Plan, report.Forecast, c.request.Command.Speed, true)
 
 	confirmation := &reconcile.Confirmation{
 		Plan:       plan.Plan,
 		Document:   plan,
-		Spec:       job.Spec{Stores: c.request.Entries(p.Stores), AcceptedRisks: c.Risks, Speed: c.Speed},
+		Spec:       c.request.Spec(p.Stores),
 		HasStarted: plan.PendingSteps() == 0,
 		Change:     &reconcile.Change{Plan: new(*plan.Plan)},
 	}

@@ -33,7 +33,7 @@ type scrapeTargets map[cluster.StoreID][]string
 
 // selectMonitored returns the leaving nodes whose targets are removed. ebb resume does not add that to a job.
 func (o *removal) selectMonitored(t *topology.Topology) []topology.Node {
-	if o.KeepMonitoring || !monitoring.IsDeployed(t) {
+	if o.request.Command.KeepMonitoring || !monitoring.IsDeployed(t) {
 		return nil
 	}
 

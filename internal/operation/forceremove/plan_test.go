@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
 	"ebb/internal/operation/fence"
@@ -18,7 +19,7 @@ func forceRemove(f *fixture) (outcome, output string) {
 	f.Nodes = f.NodesOf(f.IDs...)
 
 	planner := startPlan(f.Ctx, &f.Fencer)
-	planner.planRemoval(f.Ctx, nil, "pd-ctl", false)
+	planner.planRemoval(f.Ctx, nil, "pd-ctl", job.Intent{})
 	plan := planner.plan
 
 	if outcome, output = f.Execute(f.Ctx, plan.Plan); outcome == done {

@@ -69,14 +69,14 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 	}
 
 	// No flag replaces the fence on the host, or the majority.
-	b.Risks = lists.Where(b.Risks, func(risk string) bool { return risk == finding.RiskLowSpace })
-	b.Fence.Hook = fence.Hook{}
+	risks := lists.Where(b.request.Command.Risks, func(risk string) bool { return risk == finding.RiskLowSpace })
+	b.request.Command.Risks, b.Fence.Hook = risks, fence.Hook{}
 
 	old := b.request.Nodes[0].Store
 
-	repeat := b.repeatCommand(r).With(advice.Rebuild)
-	if len(b.Risks) > 0 {
-		repeat = repeat.With(advice.AcceptRisk(b.Risks...))
+	repeat := b.repeatCommand(r)
+	if len(risks) > 0 {
+		repeat = repeat.With(advice.AcceptRisk(risks...))
 	}
 
 	b.resume = advice.New("to resume: %v", repeat)
@@ -239,7 +239,7 @@ func (b *rebuild) planOnHost(ctx context.Context, p *reconcile.Pass, willFence b
 		return nil, err
 	}
 
-	preflight.AcceptRisks(onHost.Findings, b.Risks)
+	preflight.AcceptRisks(onHost.Findings, b.request.Command.Risks)
 
 	plan.Findings, plan.Steps = onHost.Findings, append(plan.Steps, onHost.Steps...)
 	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return nil, b.checkUnneeded(ctx, p) }

@@ -75,8 +75,8 @@ func reportRemoval(ctx context.Context, r *reconcile.Reconciler) {
 	r.ReportRemoved(removed)
 	r.Env().Remarkf("no files were deleted")
 
-	if prune := advice.Prune.On(r.Session().ClusterArgs, removed.IDs()...); prune.IsAvailable() {
-		r.Env().NextStepf("to delete the files later: %v", r.WithOwnFlags(prune))
+	if prune := r.PruneCommand().WithStores(removed.IDs()...); prune.IsAvailable() {
+		r.Env().NextStepf("to delete the files later: %v", prune)
 	}
 
 	probe.ReportRemainingNodes(ctx, r)
@@ -96,13 +96,13 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		return nil, err
 	}
 
-	fencer.Cluster.Request.Risks = o.Risks
+	fencer.Cluster.Request.Risks = o.request.Command.Risks
 
 	remaining := p.Stores.Except(reconcile.Store.HasLeft).IDs()
 	placementProblems, report := checkPlacement(ctx, sess, sess.Snap, remaining)
 
 	planner := startPlan(ctx, fencer)
-	planner.planRemoval(ctx, placementProblems, pdctlCommand(sess), o.KeepMonitoring)
+	planner.planRemoval(ctx, placementProblems, pdctlCommand(sess), o.request.Command.Intent)
 
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -131,8 +131,8 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 }
 
 // planRemoval adds the checks of a removal, and the steps that mark the stores as destroyed. placementProblems are the
-// reasons for which a scale-in would find no target stores. Recommended commands use pdctl and keepMonitoring.
-func (p *planner) planRemoval(ctx context.Context, placementProblems []finding.Finding, pdctl string, keepMonitoring bool) {
+// reasons for which a scale-in would find no target stores. Recommended commands use pdctl and the intent.
+func (p *planner) planRemoval(ctx context.Context, placementProblems []finding.Finding, pdctl string, intent job.Intent) {
 	p.checkLosses(p.offerRecovery(pdctl), p.pending != nil)
 	p.addFindings(p.fencer.CheckBystanders(ctx)...)
 
@@ -143,7 +143,7 @@ func (p *planner) planRemoval(ctx context.Context, placementProblems []finding.F
 	p.checkScheduling()
 	p.checkReplacement(placementProblems)
 	p.checkUnsafeRecovery()
-	p.offerScaleIn(keepMonitoring)
+	p.offerScaleIn(intent)
 
 	p.addForceDeletes(p.cluster.Request.PD.ForceDeleteStore)
 }
@@ -178,7 +178,7 @@ func (p *planner) offerRebuild() advice.Advice {
 
 // offerScaleIn puts a scale-in first in the advice for each host that cannot be fenced. A scale-in needs nothing from
 // the host, and can be cancelled. It is offered only if the other checks show that PD can replace the peers.
-func (p *planner) offerScaleIn(keepMonitoring bool) {
+func (p *planner) offerScaleIn(intent job.Intent) {
 	findings := p.plan.Findings
 	others := lists.Without(findings, func(found finding.Finding) bool { return found.Name == "fencing" })
 	isStuck := slices.ContainsFunc(others, func(found finding.Finding) bool { return found.Name == "replacement" || found.Accepted })
@@ -187,7 +187,7 @@ func (p *planner) offerScaleIn(keepMonitoring bool) {
 		return
 	}
 
-	command := advice.ScaleIn.On(p.cluster.Request.ClusterArgs).With(advice.ThenPrune, advice.CleanupNever)
+	command := intent.FinishWith(change.OpScaleIn, job.CleanupNever).Command(p.cluster.Request.ClusterArgs)
 
 	for _, one := range p.pending {
 		if one.Node == "" || one.IsReplaced() { // there is no node to remove
@@ -195,10 +195,6 @@ func (p *planner) offerScaleIn(keepMonitoring bool) {
 		}
 
 		command = command.WithStores(one.StoreID)
-	}
-
-	if keepMonitoring {
-		command = command.With(advice.KeepMonitoring)
 	}
 
 	p.fencer.Fallback = advice.New("scale in without deleting files, which needs no fence and can be cancelled: %v", command)

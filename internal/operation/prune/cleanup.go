@@ -8,6 +8,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
+	"ebb/internal/plan/change"
 	"ebb/internal/x/lists"
 	"ebb/sshexec"
 )
@@ -56,37 +57,30 @@ func (td *teardown) offerToLeaveFiles() {
 // adviseLeavingFiles adds the alternatives to the remediation of a host.
 func (td *teardown) adviseLeavingFiles(remediation advice.Advice) advice.Advice {
 	if errors.Is(td.inspectErr, sshexec.ErrNoKey) {
-		remediation = advice.New("%v. With another key: %v", remediation, td.finishWith(advice.IdentityFile("FILE")))
+		remediation = advice.New("%v. With another key: %v", remediation, td.finishWith(job.CleanupNow, advice.IdentityFile("FILE")))
 	}
 
 	if td.finishesOthers {
-		return advice.OneOf(remediation, advice.New("to remove the node even if its host cannot be cleaned: %v", td.finishWith(advice.CleanupLater)))
+		return advice.OneOf(remediation, advice.New("to remove the node even if its host cannot be cleaned: %v", td.finishWith(job.CleanupLater)))
 	}
 
-	never := advice.New("to remove the node and leave its files: %v", td.finishWith(advice.CleanupNever))
+	never := advice.New("to remove the node and leave its files: %v", td.finishWith(job.CleanupNever))
 
 	if td.isDown() {
-		return advice.OneOf(never, advice.New("if the host will come back: %v", td.finishWith(advice.CleanupLater)))
+		return advice.OneOf(never, advice.New("if the host will come back: %v", td.finishWith(job.CleanupLater)))
 	}
 
 	return advice.OneOf(remediation, never)
 }
 
-func (td *teardown) pruneCommand(options ...advice.Option) advice.Advice {
-	return td.Cluster.PruneWith.WithNodes(td.Key()).With(td.withKeptChoices(options)...).Advice()
+func (td *teardown) pruneCommand(cleanup job.Cleanup, options ...advice.Option) advice.Advice {
+	return td.command(change.OpPrune, cleanup, options...)
 }
 
-// withKeptChoices adds the options of this run that a recommended command must not lose.
-func (td *teardown) withKeptChoices(options []advice.Option) []advice.Option {
-	if td.planner.KeepData && !slices.Contains(options, advice.CleanupNever) {
-		options = slices.Insert(options, 0, advice.KeepData)
-	}
-
-	if td.planner.KeepMonitoring {
-		options = append(options, advice.KeepMonitoring)
-	}
-
-	return append(options, advice.Override(td.planner.Overrides...))
+// command returns the prune or the scale-in that finishes the removal. It has the choices of this run, which it must not lose.
+func (td *teardown) command(operation string, cleanup job.Cleanup, options ...advice.Option) advice.Advice {
+	c := td.planner.Intent.FinishWith(operation, cleanup).Command(td.Cluster.PruneWith.ClusterArgs, td.Key())
+	return c.With(options...).With(advice.Override(td.planner.Overrides...)).Advice()
 }
 
 // warnOfLeftFiles replaces the findings about the host with warnings about what stays there.
@@ -129,7 +123,7 @@ func (td *teardown) warnOfObstacles(obstacles []finding.Finding) {
 	if td.isAbandoned() { // the operator has asked for it
 		result = finding.Note
 	} else if td.StoreID != 0 {
-		first.Remediation = advice.OneOf(first.Remediation, advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever)))
+		first.Remediation = advice.OneOf(first.Remediation, advice.New("to leave the files there: %v", td.finishWith(job.CleanupNever)))
 	}
 
 	td.AddFinding(result, "host", summary+first.WithoutNode(), first.Remediation, first.Evidence...)

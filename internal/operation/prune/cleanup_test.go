@@ -21,7 +21,7 @@ func TestServingStoreKeepsItsNode(t *testing.T) {
 			name: "PD's record makes the data look foreign",
 			setup: func(p *fixture) {
 				p.status = serving
-				p.Cleanup = job.CleanupLater
+				p.Intent.Cleanup = job.CleanupLater
 				p.Store.LastHeartbeat = p.Clock.Add(-48 * time.Hour)
 			},
 			outcome: refused,
@@ -31,7 +31,7 @@ func TestServingStoreKeepsItsNode(t *testing.T) {
 			name: "the login fails",
 			setup: func(p *fixture) {
 				p.status = serving
-				p.Cleanup = job.CleanupLater
+				p.Intent.Cleanup = job.CleanupLater
 				p.LoginErr = errors.New("no key")
 			},
 			outcome: refused,
@@ -44,7 +44,7 @@ func TestServingStoreKeepsItsNodeWithoutCleanup(t *testing.T) {
 	p := newFixture(hosttest.NewBench(t))
 	p.status = &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
 	p.LoginErr = errors.New("no key")
-	p.Cleanup = job.CleanupNever
+	p.Intent.Cleanup = job.CleanupNever
 
 	p.Expect(p.prune, refused, "", "holds 70 Regions")
 }

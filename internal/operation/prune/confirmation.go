@@ -36,7 +36,7 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *planner, plan *
 
 	confirmation := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
 		Stores:  pr.entries(stores, planner, slices.Concat(shown, later)),
-		Cleanup: pr.Options.Cleanup,
+		Cleanup: pr.Request.Command.Cleanup,
 	}}
 
 	_, laterDirs := locations(later)

@@ -42,7 +42,7 @@ func newTargetEditor(p *reconcile.Pass, planner *planner) targetEditor {
 
 // mayRemoveTargets reports whether the cluster has a Prometheus server, and the command allows an edit.
 func (pr *Pruner) mayRemoveTargets(t *topology.Topology) bool {
-	return !pr.Options.KeepMonitoring && monitoring.IsDeployed(t)
+	return !pr.Request.Command.KeepMonitoring && monitoring.IsDeployed(t)
 }
 
 // noteKeptTargets records for remindOfMonitoring whether a removed node stays in Prometheus.
@@ -151,7 +151,7 @@ func (p *planner) describeTargets(teardowns []*teardown) string {
 // retrySteps returns the steps that repeat failed edits of Prometheus. Only the plan of a prune has them,
 // because no job approves them.
 func (pr *Pruner) retrySteps(ctx context.Context, planner *planner) []change.Step {
-	if pr.Unattended || pr.Options.KeepMonitoring || pr.Request.Resumed != nil {
+	if pr.Unattended || pr.Request.Command.KeepMonitoring || pr.Request.Resumed != nil {
 		return nil
 	}
 

@@ -11,6 +11,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/host/ownership"
 	"ebb/internal/state"
@@ -189,7 +190,7 @@ func (td *teardown) confirmCommand(dirs []string) advice.Advice {
 		return advice.ConfirmDir(HostDir{td.Instance.ManageHost, dir}.String())
 	})
 
-	return td.finishWith(options...)
+	return td.finishWith(job.CleanupNow, options...)
 }
 
 // reportProofs names the most significant evidence, and each directory that a person has confirmed.

@@ -26,8 +26,9 @@ type planner struct {
 	Cluster   *host.Cluster
 	Teardowns []*teardown
 
-	// Cleanup decides whether a node leaves the topology although its host is not cleaned.
-	Cleanup job.Cleanup
+	// Intent and Overrides are the flags of the command, which recommended commands repeat.
+	Intent    job.Intent
+	Overrides []string
 	// IsSweep is set if the command names no stores. A host that was left for later then cannot make it fail.
 	IsSweep bool
 	// AwaitsResume is set between ebb pd restore and ebb pd resume.
@@ -51,10 +52,6 @@ type planner struct {
 	// Confirmed are the directories that are removed although evidence is missing.
 	Confirmed []HostDir
 
-	// KeepData, KeepMonitoring and Overrides are the flags of the command, which recommended commands repeat.
-	KeepData       bool
-	KeepMonitoring bool
-	Overrides      []string
 	// Monitoring is required by Plan if a scope has RemoveTargets.
 	Monitoring targetEditor
 

@@ -529,7 +529,7 @@ func TestPruneWantsProof(t *testing.T) {
 			name: "no proof for a rename",
 			setup: func(p *fixture) {
 				noProof(p)
-				p.Scopes, p.KeepData = keepData, true
+				p.Scopes, p.Intent.KeepData = keepData, true
 			},
 			outcome: inconclusive,
 			output:  "--keep-data --confirm-dir",
@@ -575,7 +575,7 @@ func TestPruneWantsProof(t *testing.T) {
 			name: "foreign data, and the machine of the store was destroyed",
 			setup: func(p *fixture) {
 				p.Owner.ClusterID++
-				p.Cleanup = job.CleanupNever
+				p.Intent.Cleanup = job.CleanupNever
 			},
 			outcome: done,
 			changes: "topology",
@@ -585,7 +585,7 @@ func TestPruneWantsProof(t *testing.T) {
 			name: "--cleanup=never names foreign data",
 			setup: func(p *fixture) {
 				p.Owner.ClusterID++
-				p.Cleanup = job.CleanupNever
+				p.Intent.Cleanup = job.CleanupNever
 			},
 			outcome: done,
 			changes: "topology",
@@ -694,7 +694,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			name: "down, and skipped",
 			setup: func(p *fixture) {
 				p.PowerOff()
-				p.Cleanup = job.CleanupLater
+				p.Intent.Cleanup = job.CleanupLater
 			},
 			outcome: done,
 			changes: "topology",
@@ -704,7 +704,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			name: "down, and destroyed",
 			setup: func(p *fixture) {
 				p.PowerOff()
-				p.Cleanup = job.CleanupNever
+				p.Intent.Cleanup = job.CleanupNever
 			},
 			outcome: done,
 			changes: "topology",
@@ -714,7 +714,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			name: "--cleanup=never names an unreachable host",
 			setup: func(p *fixture) {
 				p.PowerOff()
-				p.Cleanup = job.CleanupNever
+				p.Intent.Cleanup = job.CleanupNever
 			},
 			outcome: done,
 			changes: "topology",
@@ -740,7 +740,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		{
 			name: "a refused login is left for later",
 			setup: func(p *fixture) {
-				p.LoginErr, p.Cleanup = errors.New("no key"), job.CleanupLater
+				p.LoginErr, p.Intent.Cleanup = errors.New("no key"), job.CleanupLater
 			},
 			outcome: done,
 			changes: "topology",

@@ -94,7 +94,7 @@ func (pr *Pruner) Preview(
 // store nor stops a scale-in that has started.
 func (pr *Pruner) mayRefuse(p *reconcile.Pass) bool {
 	isUrgent := func(s reconcile.Store) bool { return !s.IsUp() || !p.Session.Snap.Can(s.Node.Store, cluster.Vote) }
-	return pr.Options.Cleanup == job.CleanupNow && !pr.Request.Decision.IsRepeated && !slices.ContainsFunc(p.Stores, isUrgent)
+	return pr.Request.Command.Cleanup == job.CleanupNow && !pr.Request.Decision.IsRepeated && !slices.ContainsFunc(p.Stores, isUrgent)
 }
 
 // adviseInPreview sets the command that finishes the removal of a store. A refused command is repeated with more
@@ -102,7 +102,9 @@ func (pr *Pruner) mayRefuse(p *reconcile.Pass) bool {
 func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *teardown) {
 	isNewJobForOneStore := len(p.Stores) == 1 && !pr.Request.Decision.IsRepeated
 	if pr.mayRefuse(p) || isNewJobForOneStore {
-		td.finishWith = func(options ...advice.Option) advice.Advice { return p.SameCommand(options...) }
+		td.finishWith = func(cleanup job.Cleanup, options ...advice.Option) advice.Advice {
+			return p.SameCommand(append(options, cleanup.Option())...)
+		}
 		td.finishesOthers = len(p.Stores) > 1
 
 		return
@@ -112,15 +114,12 @@ func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *teardown) {
 		return keyOf(s) == td.Key() && s.IsUp() && p.Session.Snap.Can(s.Node.Store, cluster.Vote)
 	})
 
-	td.finishWith = func(options ...advice.Option) advice.Advice {
-		command := td.Cluster.PruneWith.WithNodes(td.Key())
+	td.finishWith = func(cleanup job.Cleanup, options ...advice.Option) advice.Advice {
 		if isQueued { // a scale-in of this store alone would jump the queue
-			return advice.New("wait until the store is Tombstone, then run %v", command.With(td.withKeptChoices(options)...))
+			return advice.New("wait until the store is Tombstone, then run %v", td.pruneCommand(cleanup, options...))
 		}
 
-		command.Action = advice.ScaleIn
-
-		return command.With(advice.ThenPrune).With(td.withKeptChoices(options)...).Advice()
+		return td.command(change.OpScaleIn, cleanup, options...)
 	}
 }
 

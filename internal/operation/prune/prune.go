@@ -30,21 +30,16 @@ import (
 	"ebb/internal/x/lists"
 )
 
-// Options configure [Run].
+// Options configure [Run]. They are not stored in a job.
 type Options struct {
 	// Names are the names that selected the stores; nil for all Tombstone stores.
 	Names []string
-	// KeepData moves the files instead of deleting them.
-	KeepData bool
-	// KeepMonitoring leaves the configuration of Prometheus unchanged.
-	KeepMonitoring bool
-	Cleanup        job.Cleanup
-	// Confirmed are the directories to remove although there is no proof. They are never stored in a job.
+	// Confirmed are the directories to remove although there is no proof.
 	Confirmed []HostDir
 }
 
 // Run prunes the named stores, or all [Candidates].
-func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+func Run(ctx context.Context, r *reconcile.Reconciler, intent job.Intent, opts Options) error {
 	if err := r.AwaitTiup(ctx); err != nil {
 		return err
 	}
@@ -59,9 +54,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
-		Operation: change.OpPrune, Target: job.Removed, Names: opts.Names, Nodes: nodes, KeepData: opts.KeepData, Cleanup: opts.Cleanup,
-	})
+	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{Intent: intent, Names: opts.Names, Nodes: nodes})
 	if err != nil {
 		return err
 	}
@@ -86,11 +79,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 
 // Resume continues a job of prune.
 func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest) error {
-	spec := &request.Resumed.Spec
-	opts := Options{Cleanup: spec.Cleanup, KeepMonitoring: !spec.RemovesTargets()}
-	pr := &Pruner{Options: opts, Request: request}
-
-	return pr.run(ctx, r)
+	return (&Pruner{Request: request}).run(ctx, r)
 }
 
 func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler) error {

@@ -129,11 +129,10 @@ func (pr *Pruner) selectTeardowns(ctx context.Context, p *reconcile.Pass, scopeO
 		return nil, err
 	}
 
-	planner.Cleanup = pr.Options.Cleanup
+	planner.Intent = pr.Request.Command.Intent
+	planner.Intent.KeepMonitoring = planner.Intent.KeepMonitoring && monitoring.IsDeployed(p.Session.Topology)
 	planner.IsSweep = len(pr.Options.Names) == 0 && !pr.Unattended
 	planner.PostponeAll = pr.Unattended
-	planner.KeepMonitoring = pr.Options.KeepMonitoring && monitoring.IsDeployed(p.Session.Topology)
-	planner.KeepData = pr.Options.KeepData
 	planner.Overrides = pr.Request.Command.Overrides
 	planner.Confirmed = pr.Options.Confirmed
 
@@ -248,7 +247,7 @@ func reportLeftovers(env *session.Env, td *teardown) {
 		env.Remarkf("%s still needs cleanup: %s", td.name(), leftover)
 
 		if len(td.Retained) == 0 { // otherwise the error has the command, with its overrides
-			env.NextStepf("to clean up later: %v", td.pruneCommand())
+			env.NextStepf("to clean up later: %v", td.pruneCommand(job.CleanupNow))
 		}
 	}
 

@@ -6,8 +6,8 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
-	"ebb/internal/engine/job"
 	"ebb/internal/host/statusapi"
+	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
 )
 
@@ -65,15 +65,7 @@ func (td *teardown) adviseWaiting() advice.Advice {
 		return advice.Text("leave its process running")
 	}
 
-	command := td.Cluster.PruneWith.WithNodes(td.Key()).With(advice.ThenPrune).With(td.withKeptChoices(nil)...)
-	command.Action = advice.ScaleIn
-
-	switch td.planner.Cleanup {
-	case job.CleanupLater:
-		command = command.With(advice.CleanupLater)
-	case job.CleanupNever:
-		command = command.With(advice.CleanupNever)
-	}
+	command := td.command(change.OpScaleIn, td.planner.Intent.Cleanup)
 
 	return advice.New("leave its process running, and run the command again later, or let ebb wait: %v", command)
 }

@@ -48,8 +48,8 @@ type teardown struct {
 	// candidates are PD's other records with the same address. successor is the store that has the address now.
 	candidates []cluster.Store
 	successor  *cluster.Store
-	// finishWith returns the command that finishes the removal with further options.
-	finishWith func(...advice.Option) advice.Advice
+	// finishWith returns the command that finishes the removal with a value of --cleanup, and further options.
+	finishWith func(job.Cleanup, ...advice.Option) advice.Advice
 	// finishesOthers is set if that command also names other stores, whose hosts should still be cleaned.
 	finishesOthers bool
 	staleWait      *staleWait
@@ -236,7 +236,7 @@ func (td *teardown) checkRemainingDirs() {
 	for _, part := range td.Retained {
 		td.AddFinding(finding.Warning, "paths",
 			fmt.Sprintf("%s will remain on %s: its deletion was not approved", part, td.Instance.Host),
-			advice.New("to override, if the host proves the ownership: %v", td.finishWith(advice.Override(unlisted.IDs()...))))
+			advice.New("to override, if the host proves the ownership: %v", td.finishWith(job.CleanupNow, advice.Override(unlisted.IDs()...))))
 	}
 }
 
@@ -256,7 +256,7 @@ func (td *teardown) cleanup() job.Cleanup {
 		return job.CleanupNever
 	}
 
-	return td.planner.Cleanup
+	return td.planner.Intent.Cleanup
 }
 
 // DeletedDirs returns the outermost directories whose entries are removed with the store, including those of exporters.

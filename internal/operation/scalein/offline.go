@@ -67,7 +67,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 
 	p.WarnOfTiupRestart(ctx)
 
-	offline, err := o.planOffline(ctx, p, leaving, o.spec(all))
+	offline, err := o.planOffline(ctx, p, leaving, o.request.Spec(all))
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	}
 
 	confirmation := o.confirmation(offline.Plan, leaving)
-	confirmation.Spec = o.spec(all)
+	confirmation.Spec = o.request.Spec(all)
 	confirmation.LaterRefusal = laterRefusal
 	confirmation.Leaving = all.IDs()
 	confirmation.HasStarted = !slices.ContainsFunc(all, reconcile.Store.IsUp)
@@ -145,19 +145,6 @@ func (o *operation) startsNow(leaving reconcile.Stores, isPaused bool) bool {
 	}
 
 	return !isPaused && !o.isQueue(leaving) && len(o.To) == 0
-}
-
-// spec returns the desired state that the options describe.
-func (o *operation) spec(stores reconcile.Stores) job.Spec {
-	return job.Spec{
-		Stores:        o.request.Entries(stores),
-		AcceptedRisks: o.Risks,
-		OneByOne:      o.OneByOne,
-		EvictLeader:   o.EvictLeader,
-		Speed:         o.Speed,
-		To:            o.To,
-		Cleanup:       o.Prune.Cleanup,
-	}
 }
 
 func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *reconcile.Confirmation {

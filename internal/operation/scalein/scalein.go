@@ -31,16 +31,8 @@ import (
 type Options struct {
 	// Names are the names that selected the stores.
 	Names []string
-	// Target is job.Offline, job.Tombstone or job.Removed.
-	Target      job.Phase
-	OneByOne    bool
-	EvictLeader bool
-	Speed       job.Speed
-	// ToNames select the stores that should receive the Regions, and Run resolves them to To.
+	// ToNames select the stores that should receive the Regions. Run resolves them to [job.Intent.To].
 	ToNames []string
-	To      []cluster.StoreID
-	// Prune configures the teardown. Its Names are not used.
-	Prune prune.Options
 	// Risks name the refusals to override.
 	Risks []string
 
@@ -51,11 +43,16 @@ type Options struct {
 type Runtime struct {
 	// Timeout ends the wait; 0 means never. Interval is the time between two polls of PD.
 	Timeout, Interval time.Duration
+	// Confirmed is [prune.Options.Confirmed].
+	Confirmed []prune.HostDir
 }
 
 // operation is one run of a scale-in.
 type operation struct {
-	Options
+	// Intent is that of the request.
+	job.Intent
+	Runtime
+
 	request *reconcile.JobRequest
 	// forecast is that of the plan, or nil.
 	forecast *placement.Forecast
@@ -82,7 +79,7 @@ func (o *operation) tasks() []reconcile.Task {
 }
 
 // Run scales in the named stores. It continues the job of those that have one.
-func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+func Run(ctx context.Context, r *reconcile.Reconciler, intent job.Intent, opts Options) error {
 	sess := r.Session()
 
 	jobs, err := r.LoadJobs(ctx)
@@ -91,7 +88,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	find := r.FindUnremovedStores
-	if opts.Target == job.Removed {
+	if intent.Target == job.Removed {
 		find = r.FindUnremoved
 	}
 
@@ -105,19 +102,16 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return nil
 	}
 
-	if opts.To, err = findTargets(sess, opts.ToNames, nodes); err != nil {
+	if intent.To, err = findTargets(sess, opts.ToNames, nodes); err != nil {
 		return err
 	}
 
 	// Only the wait verifies that no Region remains on a Tombstone store.
-	if opts.Target == job.Offline && !slices.ContainsFunc(nodes, func(n topology.Node) bool { return !n.Store.Gone() }) {
-		opts.Target = job.Tombstone
+	if intent.Target == job.Offline && !slices.ContainsFunc(nodes, func(n topology.Node) bool { return !n.Store.Gone() }) {
+		intent.Target = job.Tombstone
 	}
 
-	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
-		Operation: change.OpScaleIn, Target: opts.Target, Names: opts.Names, Nodes: nodes,
-		OneByOne: opts.OneByOne, KeepData: opts.Prune.KeepData, Cleanup: opts.Prune.Cleanup,
-	})
+	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{Intent: intent, Names: opts.Names, Nodes: nodes, Risks: opts.Risks})
 	if err != nil || len(request.Nodes) == 0 {
 		return err
 	}
@@ -125,7 +119,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	previous := cmp.Or(request.Decision.Job, new(job.Job))
 
 	// A job that has started must continue regardless of the state of its target stores.
-	added := lists.Where(opts.To, func(id cluster.StoreID) bool {
+	added := lists.Where(intent.To, func(id cluster.StoreID) bool {
 		hasTarget := func(j *job.Job) bool { return slices.Contains(j.Spec.To, id) }
 
 		return slices.ContainsFunc(request.Nodes, func(n topology.Node) bool {
@@ -137,14 +131,12 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	if to := previous.Spec.To; len(to) > 0 && len(opts.To) == 0 && limits.CheckSupported(sess.Snap) == nil {
+	if to := previous.Spec.To; len(to) > 0 && len(intent.To) == 0 && limits.CheckSupported(sess.Snap) == nil {
 		sess.Env.Warnf("an earlier run migrated the Regions to %s, but this run lets PD choose; to keep those targets, add %v",
 			cluster.StoresText(to), advice.To(to...))
 	}
 
-	opts.OneByOne = request.Decision.OneByOne
-
-	return (&operation{Options: opts, request: request}).run(ctx, r, request.Nodes)
+	return RunRequest(ctx, r, request, opts.Runtime)
 }
 
 // checkTargetsUsable returns an error if a target store cannot receive Regions now, or would not keep them.
@@ -170,23 +162,6 @@ func checkTargetsUsable(sess *session.Session, jobs *reconcile.Jobs, targets []c
 	return nil
 }
 
-// Resume continues a job of scale-in.
-func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, runtime Runtime) error {
-	spec := &request.Resumed.Spec
-	opts := Options{
-		Target:      spec.Target(),
-		OneByOne:    request.Decision.OneByOne,
-		EvictLeader: spec.EvictLeader,
-		Speed:       spec.Speed,
-		To:          spec.To,
-		Risks:       spec.AcceptedRisks,
-		Runtime:     runtime,
-	}
-	opts.Prune = prune.Options{Cleanup: spec.Cleanup, KeepMonitoring: !spec.RemovesTargets()}
-
-	return (&operation{Options: opts, request: request}).run(ctx, r, request.Nodes)
-}
-
 // removesDeadStores reports whether the command names only dead stores.
 func (o *operation) removesDeadStores() bool {
 	return o.request.Command.RemovesDeadStores
@@ -195,11 +170,13 @@ func (o *operation) removesDeadStores() bool {
 // continuesJob reports whether an earlier run has stored the job.
 func (o *operation) continuesJob() bool { return o.request.Decision.IsRepeated }
 
-func (o *Options) isUnattended() bool {
+func (o *operation) isUnattended() bool {
 	return o.Target == job.Removed || o.OneByOne || len(o.To) > 0
 }
 
-func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
+// RunRequest runs the request of a new scale-in, or of one that is resumed.
+func RunRequest(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, runtime Runtime) error {
+	o, nodes := &operation{Intent: request.Command.Intent, Runtime: runtime, request: request}, request.Nodes
 	isUnattended := o.isUnattended() || hasPausedQueue(ctx, r.Session(), nodes)
 
 	var resume advice.Advice // ebb watch would not start stores, prune them, cordon stores or set the speed
@@ -211,7 +188,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	o.throttler = drain.NewThrottler(o.monitor, o.removesDeadStores())
 	o.edits = &editRepeater{target: o.Target, isSettled: make(map[edit]bool)}
 	o.tuner = drain.NewTuner(&r.Session().Env, o.monitor, o.Speed)
-	o.pruner = &prune.Pruner{Options: o.Prune, Request: o.request, Unattended: true}
+	o.pruner = &prune.Pruner{Options: prune.Options{Confirmed: o.Confirmed}, Request: o.request, Unattended: true}
 
 	started := r.Session().Env.Now()
 
@@ -245,7 +222,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 }
 
 // describeDependentWork returns a clause for each option that has no effect without this process.
-func (o *Options) describeDependentWork(hasQueuedStores bool) (clauses []string) {
+func (o *operation) describeDependentWork(hasQueuedStores bool) (clauses []string) {
 	if o.OneByOne && hasQueuedStores {
 		clauses = append(clauses, "no queued store starts")
 	}
