@@ -22,7 +22,8 @@ type Operation struct {
 	// Job is the ID of the job that the command ran. Reason is the value of --reason.
 	Job    string `json:"job,omitempty"`
 	Reason string `json:"reason,omitempty"`
-	// Retry counts the earlier runs of the same command: for the same job, or since its last success.
+	// Retry counts the earlier runs of the same command: for the same job, or since its last success. A pause
+	// counts its successes too, because a timer repeats it.
 	Retry int `json:"retry,omitempty"`
 	// EndedAt is zero if the operation is running or its process died.
 	StartedAt time.Time `json:"started_at"`
@@ -83,7 +84,7 @@ func (o *Operation) countRetry(log []Operation) int {
 			continue
 		}
 
-		if earlier.Result == Done && o.Job == "" {
+		if earlier.Result == Done && o.Job == "" && o.Command != "pause" {
 			return 0
 		}
 
@@ -156,7 +157,7 @@ func listAuditLog(ctx context.Context, keys Keys) (log []Operation, err error) {
 }
 
 // trimAuditLog deletes the entries of log that exceed the limits. Superseded retries are counted separately, so that a
-// timer that repeats a failing command does not displace the other commands.
+// timer that repeats a pause or a failing command does not displace the other commands.
 func trimAuditLog(ctx context.Context, keys Keys, log []Operation, now time.Time) error {
 	oldest := now.AddDate(0, 0, -maxAgeDays).Format(idTimeLayout)
 	counts := make(map[bool]int)

@@ -223,7 +223,8 @@ func TestRetriesDoNotDisplaceOtherCommands(t *testing.T) {
 
 	run("scale-in", state.Done)
 
-	for range 60 { // two timers
+	for range 60 { // three timers
+		run("pause", state.Done)
 		run("prune", "partial")
 		run("fence", "failed")
 	}
@@ -242,8 +243,8 @@ func TestRetriesDoNotDisplaceOtherCommands(t *testing.T) {
 		}
 	}
 
-	if want := "scale-in 0; prune 0; fence 0; fence 59; prune 60; prune 0; "; got != want || len(log) != 106 {
-		t.Errorf("got %q and %d entries, want %q and 106", got, len(log), want)
+	if want := "scale-in 0; pause 0; prune 0; fence 0; pause 59; fence 59; prune 60; prune 0; "; got != want || len(log) != 108 {
+		t.Errorf("got %q and %d entries, want %q and 108", got, len(log), want)
 	}
 }
 
