@@ -345,7 +345,7 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 	switch kind := failure.KindOf(err); {
 	case err == nil, r.IsDryRun(), kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
 		return err
-	case kind == failure.Declined, kind == failure.Interrupted:
+	case errors.Is(err, failure.ErrDeclined), kind == failure.Interrupted:
 		return failure.Partial.Wrap(stopped, "to run the job: %v", s.jobs.ContinueCommand(s.idle[0], sess.ClusterArgs))
 	}
 
