@@ -81,7 +81,7 @@ func TestPageChartsHaveAxesAndExplainGaps(t *testing.T) {
 		"no latency is not zero":  `d="M36.0 82.5h0`,
 		"shaded gap":              `class="gap" d="M72.0 0V110H324.0V0z"`,
 		"explanation of the gap":  "No samples for 1m10s: ebb was not watching",
-		"pause":                   "Paused, or outside the window, for 10s",
+		"pause":                   "Paused for 10s",
 		"cause of the stall":      "5 Regions stalled for 10s. add-peer-limit: text",
 		"line that ends too soon": "This machine did not see the migration finish",
 	} {
