@@ -147,9 +147,10 @@ func TestUnitsAreValid(t *testing.T) {
 	for _, file := range []string{
 		"runbooks/ebb-scale-in.service", "runbooks/ebb-pd-backup.service",
 		"runbooks/ebb-pd-defrag.service", "runbooks/ebb-pd-defrag.timer",
+		"runbooks/ebb-pause.service", "runbooks/ebb-pause.timer",
 	} {
 		// systemd-analyze requires that the program exists.
-		unit := strings.ReplaceAll(readFile(t, file), "=/usr/local/bin/ebb ", "=/bin/true ")
+		unit := regexp.MustCompile(`=/usr/local/bin/ebb\S* `).ReplaceAllString(readFile(t, file), "=/bin/true ")
 		path := filepath.Join(dir, filepath.Base(file))
 		args = append(args, path)
 

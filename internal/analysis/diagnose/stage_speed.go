@@ -167,7 +167,7 @@ func checkRemovePeerLimit(a *analyzer) {
 		"the remove-peer limit of %s is %.0f, although PD lifted it when the scale-in started",
 		a.Limits[cmp.Or(slowest.Stores...)].RemovePeer).
 		speedOnly().
-		withEvidence("stores/limit: this happens when the limit is set for all stores (pd#7091)").
+		withEvidence("stores/limit: someone has set the limit since, for this store or for all stores (pd#7091)").
 		withAdvice(a.setLimitCommand(low, cluster.LimitUnlimited, cluster.RemovePeer))
 }
 
