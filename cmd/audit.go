@@ -12,6 +12,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
+	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/observe/audit"
 	"ebb/internal/observe/jobview"
@@ -37,13 +38,13 @@ type auditDocument struct {
 
 // nextCommandByState maps each unfinished state of a store to the next command, and to a format that
 // takes the stores and that command.
-var nextCommandByState = map[string]struct {
+var nextCommandByState = map[job.Removal]struct {
 	format string
 	action advice.Action
 }{
-	cluster.StateOffline:   {"To watch the scale-in of %s: %v", advice.Watch},
-	cluster.StateTombstone: {"To delete the data of %s: %v", advice.Prune},
-	audit.StateNotClean:    {"The host of %s has not been cleaned. To clean it, if it is reachable: %v", advice.Prune},
+	job.RemovalOffline:    {"To watch the scale-in of %s: %v", advice.Watch},
+	job.RemovalTombstone:  {"To delete the data of %s: %v", advice.Prune},
+	job.RemovalNotCleaned: {"The host of %s has not been cleaned. To clean it, if it is reachable: %v", advice.Prune},
 }
 
 func newAuditCommand(env *Env) *cobra.Command {
@@ -79,7 +80,7 @@ unreachable, ebb still shows them, and exits with 9.` +
   ebb audit prod -N 10.0.1.7:20160 --html report.html
 
   # List the stores that were removed
-  ebb audit prod --jq '.stores[] | select(.state == "Removed")'`,
+  ebb audit prod --jq '.stores[] | select(.state | startswith("Removed"))'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),
 	}
@@ -213,7 +214,7 @@ func (doc *auditDocument) writeNotes(env *Env, clusterArgs advice.ClusterArgs, w
 			continue
 		}
 
-		if s.ReplacedBy != 0 && s.State == cluster.StateTombstone {
+		if s.ReplacedBy != 0 && s.State == job.RemovalTombstone {
 			env.printMessage(kindNote, "store %d has reused the address of store %d, so there is nothing to prune",
 				s.ReplacedBy, s.ID)
 		} else if work := works[s.ID]; work.IsPruning() && nextCommandByState[s.State].action == advice.Prune {
@@ -235,7 +236,7 @@ func (doc *auditDocument) writeNotes(env *Env, clusterArgs advice.ClusterArgs, w
 
 	for _, h := range doc.Hosts {
 		if h.ID == 0 { // a node that never registered as a store
-			next := nextCommandByState[audit.StateNotClean]
+			next := nextCommandByState[job.RemovalNotCleaned]
 			env.printMessage(kindNote, next.format, h.Address, next.action.On(clusterArgs))
 		}
 	}

@@ -123,8 +123,8 @@ func (r *reporter) Report(event reconcile.Event) {
 		r.closeFrame(e.Err)
 
 		for i, s := range r.watch.Stores {
-			if slices.Contains(e.Removed, s.ID) {
-				r.watch.Stores[i].Phase = progress.PhaseRemoved
+			if removal := e.Removals[s.ID]; removal.HasLeftTopology() {
+				r.watch.Stores[i].Phase = progress.Phase(removal)
 			}
 		}
 	case reconcile.Progress:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ebb/internal/cli/ui"
+	"ebb/internal/engine/job"
 	"ebb/internal/observe/audit"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/state"
@@ -134,24 +135,24 @@ func isReasonShown(c state.Operation, removals []*audit.Removal) bool {
 }
 
 // needsAttention reports whether a store has not been removed.
-func needsAttention(r *audit.Removal) bool { return r.State != audit.StateRemoved }
+func needsAttention(r *audit.Removal) bool {
+	return r.State != job.RemovalDone && r.State != job.RemovalFilesLeft
+}
 
 // describeRemoval returns the result of a removal in a few words.
 func describeRemoval(r *audit.Removal) string {
+	isMoved := func(item state.HostItem) bool { return item.Action == state.ItemMoved }
+
 	switch {
-	case r.State == audit.StateUp:
+	case r.State == job.RemovalUp:
 		return "Up again"
-	case r.State != audit.StateRemoved:
-		return r.State
-	case r.Rebuilt:
+	case r.State == job.RemovalFilesLeft && r.Rebuilt:
 		return "Rebuilt"
-	case r.FilesLeft:
-		return "Removed, files left"
-	case slices.ContainsFunc(r.Items, func(item state.HostItem) bool { return item.Action == state.ItemMoved }):
+	case r.State == job.RemovalDone && slices.ContainsFunc(r.Items, isMoved):
 		return "Removed, data kept"
 	}
 
-	return r.State
+	return string(r.State)
 }
 
 // explainRemoval returns the reason for a removal, and for its cancellation.

@@ -41,7 +41,7 @@ func newTestAudit(text string) *Audit {
 		Operations: []state.Operation{{Command: text, Actor: text, Reason: text, Result: text, Error: text, Note: text}},
 		Jobs:       []jobview.JobView{{ID: text, Command: text, Actor: text, Reason: text, Job: stored, Spec: stored.Spec}},
 		Stores: []*audit.StoreHistory{{
-			StoreRef: store, State: audit.StateRemoved, FilesLeft: true, StartedAt: now, StartedBy: text, Reason: text,
+			StoreRef: store, State: job.RemovalFilesLeft, StartedAt: now, StartedBy: text, Reason: text,
 			Host:  state.RemovedHost{ID: 4, Address: text, Actor: text, Abandoned: true},
 			Items: []state.HostItem{{Name: text, Action: text, MovedTo: text, Kept: text}},
 		}},

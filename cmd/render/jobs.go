@@ -86,7 +86,7 @@ func describeTarget(s jobview.StoreView) string {
 	case s.Rebuild:
 		return "rebuilt"
 	case s.LeaveFiles:
-		return s.Target.String() + ", files left"
+		return string(job.RemovalFilesLeft)
 	case s.KeepData:
 		return s.Target.String() + ", data kept"
 	}
@@ -97,7 +97,7 @@ func describeTarget(s jobview.StoreView) string {
 func jobRow(s jobview.StoreView) []ui.Cell {
 	return []ui.Cell{
 		ui.Text("Store", 0, strings.TrimPrefix(s.String(), "store ")),
-		ui.Text("Phase", 0, s.Phase.String()),
+		ui.Text("Phase", 0, string(s.Removal)),
 		ui.Text("Target", 0, describeTarget(s)),
 		ui.Text("Waits for", 0, s.WaitingFor).Optional().WithMinWidth(24),
 	}

@@ -145,37 +145,6 @@ func (o *Observation) contradicts(s *StoreSpec, phase Phase) bool {
 	return phase == Removed && !hasHostRecord && o.isInTopology(s)
 }
 
-// isInTopology reports whether the topology is known, and has the node of a store.
-func (o *Observation) isInTopology(s *StoreSpec) bool {
-	return o.Topology != nil && o.Topology.Instance(s.Node) != nil && !o.HasSuccessor(s)
-}
-
-// IsRemoved reports whether nothing is left to do for a store, regardless of which tool removed it.
-func (o *Observation) IsRemoved(s *StoreSpec) bool {
-	store := o.Stores[s.ID]
-	if !store.Gone() || o.isInTopology(s) {
-		return false
-	}
-
-	if host := o.Hosts.Find(s.ID, s.Address); host.Address != "" {
-		return host.Clean || host.Abandoned || o.HasSuccessor(s)
-	}
-
-	// ebb has no record of the host. Another tool has removed the store if neither the topology nor PD has it.
-	return o.Topology != nil && store == nil
-}
-
-// HasSuccessor reports whether the node of s has passed to another store, which is not Tombstone.
-func (o *Observation) HasSuccessor(s *StoreSpec) bool {
-	for _, other := range o.Stores {
-		if topology.SameAddress(other.Address, s.Address) && topology.IsRival(other, o.Stores[s.ID]) {
-			return true
-		}
-	}
-
-	return false
-}
-
 // HasConflict reports whether a store of a job had started to leave and is Up again before it has reached its target,
 // although the job records no cancellation.
 func (o *Observation) HasConflict(j *Job, s *StoreSpec) bool {

@@ -66,10 +66,26 @@ func (r *Reconciler) newReport() *report {
 
 // records are what PD shows of the stores after an operation.
 type records struct {
-	stores    cluster.Stores
-	storesErr error
-	hosts     state.RemovedHosts
-	hostsErr  error
+	job.Observation
+	storesErr, hostsErr error
+}
+
+// removalOf returns how far the removal of a store is. If the records are incomplete, the operation's own progress counts.
+func (now records) removalOf(s Store) job.Removal {
+	if now.storesErr != nil || now.hostsErr != nil {
+		if s.leftover != "" {
+			return job.RemovalNotCleaned
+		}
+
+		return job.Removal(s.Phase.String())
+	}
+
+	entry := s.Spec(job.Removed)
+	if s.Phase == job.Removed { // the topology of the session can be from before the edit
+		entry.Node = ""
+	}
+
+	return now.Removal(&entry)
 }
 
 // readRecords also works after an interrupt.
@@ -84,7 +100,7 @@ func readRecords(ctx context.Context, sess *session.Session) records {
 
 	hosts, err := state.ReadHosts(ctx, sess.State)
 
-	return records{stores: cluster.IndexStores(stores), hosts: hosts, hostsErr: err}
+	return records{Observation: job.Observation{Stores: cluster.IndexStores(stores), Hosts: hosts, Topology: sess.Topology}, hostsErr: err}
 }
 
 // explain returns the error of an operation that has ended with err. It calls readRecords only if that error lists
@@ -236,7 +252,9 @@ func (rep *report) addRiskHint(err, cause error) error {
 func (rep *report) describeStore(s Store, now records) string {
 	var text string
 
-	switch record := now.stores[s.ID]; {
+	switch record, removal := now.Stores[s.ID], now.removalOf(s); {
+	case s.Phase == job.Removed && (removal == job.RemovalNotCleaned || removal == job.RemovalFilesLeft):
+		return "is " + string(removal)
 	case s.Phase == job.Removed:
 		return "was removed"
 	case s.Phase == job.Fenced:
@@ -253,6 +271,8 @@ func (rep *report) describeStore(s Store, now records) string {
 		text = "was not removed"
 	case now.storesErr != nil:
 		text = "has not finished; ebb could not read its state from PD"
+	case removal.HasLeftTopology():
+		text = "is " + string(removal)
 	case record.Gone():
 		text = now.describeTombstone(s)
 	case record.State == cluster.Up && s.Phase != job.Pending:
@@ -272,7 +292,7 @@ func (rep *report) describeStore(s Store, now records) string {
 
 // describeTombstone returns how far the teardown of a Tombstone store has come, in this run or in another one.
 func (now records) describeTombstone(s Store) string {
-	switch host := now.hosts.Of(s.ID); {
+	switch host := now.Hosts.Of(s.ID); {
 	case host.Clean:
 		return "is Tombstone, and its host is clean"
 	case host.StartedOn != "":

@@ -67,8 +67,8 @@ type (
 	// Finished is the last event of an operation. Err is nil if no failure has ended it.
 	Finished struct {
 		Err error
-		// Removed are the stores that have reached job.Removed, and left nothing on their hosts.
-		Removed []cluster.StoreID
+		// Removals has how far the removal of each drained store is.
+		Removals map[cluster.StoreID]job.Removal
 	}
 )
 

@@ -13,6 +13,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 
@@ -69,9 +70,10 @@ type Reconciler struct {
 	// hasReleasedLimits is set once the store limits were reconciled for the end of an operation.
 	hasReleasedLimits bool
 
-	// ledger and run have the state of the latest operation.
-	ledger *ledger
-	run    runState
+	// ledger, run and removals have the state of the latest operation.
+	ledger   *ledger
+	run      runState
+	removals map[cluster.StoreID]job.Removal
 }
 
 // runState is the state of one operation that only the foreground uses.
@@ -182,10 +184,23 @@ func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Nod
 
 	rep := r.newReport()
 	r.recordOutcomes(rep, err)
-	r.shared.config.Frontend.Report(Finished{Err: err, Removed: rep.stores.Where(isClean).IDs()})
 
-	return rep.explain(err, func() records { return readRecords(ctx, r.session) })
+	now := sync.OnceValue(func() records { return readRecords(ctx, r.session) })
+	r.removals = make(map[cluster.StoreID]job.Removal)
+
+	for _, s := range rep.stores {
+		if s.Phase.HasReached(job.Tombstone) {
+			r.removals[s.ID] = now().removalOf(s)
+		}
+	}
+
+	r.shared.config.Frontend.Report(Finished{Err: err, Removals: r.removals})
+
+	return rep.explain(err, now)
 }
+
+// Removal returns how far the removal of a store was at the end of the latest operation, or "" unless it was drained.
+func (r *Reconciler) Removal(s Store) job.Removal { return r.removals[s.ID] }
 
 func (r *Reconciler) runToTarget(ctx context.Context) error {
 	if r.isRepeated() && !r.IsDryRun() {
@@ -213,8 +228,6 @@ func (r *Reconciler) runToTarget(ctx context.Context) error {
 func (r *Reconciler) isRepeated() bool {
 	return r.ledger.op.Job != nil && r.ledger.op.Job.Decision.IsRepeated
 }
-
-func isClean(s Store) bool { return s.Phase == job.Removed && s.leftover == "" }
 
 func (r *Reconciler) start(op Operation, nodes []topology.Node) {
 	r.ledger = &ledger{op: op, shared: r.shared, advisor: r.advisor, stores: newStores(nodes)}

@@ -17,7 +17,7 @@ func TestRunReturnsNil(t *testing.T) {
 		w.atMinute(2, w.endScaleIns)
 		w.must(w.run(w.queueOperation(), 4, 5))
 
-		if last, _ := w.events[len(w.events)-1].(reconcile.Finished); len(last.Removed) != 2 {
+		if last, _ := w.events[len(w.events)-1].(reconcile.Finished); len(last.Removals) != 2 {
 			w.Errorf("the last event is %+v, want Finished with two stores", last)
 		}
 	})

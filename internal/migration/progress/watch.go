@@ -18,7 +18,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// A Phase is the state of a watched store.
+// A Phase is the state of a watched store. The summary of a command also uses the values of job.Removal.
 type Phase string
 
 // All phases except PhaseLeaving are final.
@@ -33,8 +33,6 @@ const (
 	PhaseUpAgain Phase = "Up"
 	// PhaseNotInPD means that PD no longer has a record of the store.
 	PhaseNotInPD Phase = "not in PD"
-	// PhaseRemoved means that the command has also removed the store from the topology.
-	PhaseRemoved Phase = "Removed"
 )
 
 // IsFinal reports whether a store in this phase is no longer polled.

@@ -22,14 +22,6 @@ import (
 	"ebb/topology"
 )
 
-// The states of a store, besides Offline and Tombstone.
-const (
-	StateUp       = "Up"
-	StateRemoved  = "Removed"
-	StateNotClean = "not clean" // the node has left the topology, and its host still has to be cleaned
-	StateNotInPD  = "not in PD" // another tool, or PD itself, has deleted the record
-)
-
 // History lists the changes to a cluster and their outcome. If PD was not read, it has only ScaleIns.
 type History struct {
 	// Operations lists the commands that changed the cluster, oldest first.
@@ -75,14 +67,14 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 		Hosts:       []state.RemovedHost{},
 	}
 
-	for _, s := range storeHistories(sess.Snap, operations, undoRecords, hosts) {
+	for _, s := range storeHistories(sess.Snap, sess.Topology, operations, undoRecords, hosts) {
 		s.addApprovals(jobs)
 
 		if s.IsUnfinished() || !s.StartedAt.Before(since) || !s.EndedAt.Before(since) {
 			history.Stores = append(history.Stores, s)
 		}
 
-		if undo, ok := undoRecords[s.ID]; ok && s.State == cluster.StateOffline {
+		if undo, ok := undoRecords[s.ID]; ok && s.State == job.RemovalOffline {
 			history.UndoRecords = append(history.UndoRecords, undo)
 		}
 	}
@@ -128,10 +120,8 @@ func (h *History) IsEmpty() bool {
 // StoreHistory is the outcome of the scale-in of one store.
 type StoreHistory struct {
 	state.StoreRef
-	// State is Offline, Tombstone, "not clean", Removed, Up or "not in PD".
-	State string `json:"state"`
-	// FilesLeft is set if the store was removed without cleaning its host.
-	FilesLeft bool `json:"files_left,omitempty"`
+	// State is Up, Offline, Tombstone, "not in PD", "Removed (not cleaned)", "Removed (files left)" or Removed.
+	State job.Removal `json:"state"`
 	// StartedAt and StartedBy are omitted if another tool started the scale-in.
 	StartedAt time.Time `json:"started_at,omitzero"`
 	StartedBy string    `json:"started_by,omitempty"`
@@ -161,7 +151,7 @@ type StoreHistory struct {
 // storeHistories merges the audit log, the undo records and the host records with PD's current stores. The
 // result is sorted by store ID, and ends with the nodes that had none.
 func storeHistories(
-	snap *cluster.Snapshot, operations []state.Operation, undoRecords state.UndoRecords, hosts state.RemovedHosts,
+	snap *cluster.Snapshot, topo *topology.Topology, operations []state.Operation, undoRecords state.UndoRecords, hosts state.RemovedHosts,
 ) []*StoreHistory {
 	byID := make(map[cluster.StoreID]*StoreHistory)
 	ensure := func(id cluster.StoreID, address string) *StoreHistory {
@@ -223,43 +213,15 @@ func storeHistories(
 	all := slices.SortedFunc(maps.Values(byID), func(a, b *StoreHistory) int { return cmp.Compare(a.ID, b.ID) })
 	all = append(all, unregistered...)
 
+	observed := &job.Observation{Stores: cluster.IndexStores(snap.Stores), Hosts: hosts, Topology: topo}
+
 	for _, s := range all {
-		s.setState(snap.Store(s.ID), hosts)
+		s.setState(observed)
 		s.countMigrated(snap.Store(s.ID))
-		s.findSuccessor(snap)
 		s.Items = listItems(&s.Host)
 	}
 
 	return all
-}
-
-// setState derives the state from PD's current record of the store, which is nil if PD has none.
-func (s *StoreHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
-	isClean := s.Host.Clean
-	if now != nil {
-		isClean = hosts.IsClean(now)
-	}
-
-	switch {
-	case now != nil && now.State == cluster.Up:
-		s.State = StateUp
-
-	case now != nil && now.State == cluster.Offline:
-		s.State = cluster.StateOffline
-
-	case isClean || s.Host.Abandoned:
-		s.State, s.EndedAt, s.EndedBy = StateRemoved, s.Host.Since, s.Host.Actor
-		s.FilesLeft = !isClean
-
-	case s.HasHostRecord():
-		s.State = StateNotClean
-
-	case now != nil:
-		s.State = cluster.StateTombstone
-
-	default:
-		s.State = StateNotInPD
-	}
 }
 
 // HasHostRecord reports whether ebb has started the teardown, or has removed the node without one.
@@ -277,16 +239,17 @@ func (s *StoreHistory) countMigrated(now *cluster.Store) {
 	}
 }
 
-// findSuccessor sets ReplacedBy.
-func (s *StoreHistory) findSuccessor(snap *cluster.Snapshot) {
-	if s.State == StateUp {
-		return
+// setState sets the fields that follow from the present state of the cluster.
+func (s *StoreHistory) setState(now *job.Observation) {
+	store := &job.StoreSpec{ID: s.ID, Address: s.Address, Node: now.Hosts.Find(s.ID, s.Address).Node}
+	s.State = now.Removal(store)
+
+	if s.State == job.RemovalDone || s.State == job.RemovalFilesLeft {
+		s.EndedAt, s.EndedBy = s.Host.Since, s.Host.Actor
 	}
 
-	for _, other := range snap.Stores {
-		if topology.SameAddress(other.Address, s.Address) && topology.IsRival(&other, snap.Store(s.ID)) {
-			s.ReplacedBy = other.ID
-		}
+	if s.State != job.RemovalUp {
+		s.ReplacedBy = now.Successor(store)
 	}
 }
 
@@ -336,6 +299,6 @@ func listItems(host *state.RemovedHost) []state.HostItem {
 
 // IsUnfinished reports whether the store is still being scaled in, or still has to be pruned.
 func (s *StoreHistory) IsUnfinished() bool {
-	needsPrune := s.State == cluster.StateTombstone && s.ReplacedBy == 0
-	return needsPrune || s.State == cluster.StateOffline || s.State == StateNotClean
+	needsPrune := s.State == job.RemovalTombstone && s.ReplacedBy == 0
+	return needsPrune || s.State == job.RemovalOffline || s.State == job.RemovalNotCleaned
 }

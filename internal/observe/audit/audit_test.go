@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/engine/job"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/state"
 	"ebb/internal/testing/clustertest"
@@ -16,13 +17,13 @@ func TestOutcomeOfStore(t *testing.T) {
 	type (
 		stores  = []cluster.Store
 		outcome struct {
-			state                  string
-			isUnfinished, hasFiles bool
+			state        job.Removal
+			isUnfinished bool
 		}
 	)
 
 	tombstone := clustertest.TiKV(5, clustertest.Tombstone)
-	clean := state.RemovedHost{ID: 5, Clean: true, Since: tombstone.LastHeartbeat}
+	clean := state.RemovedHost{ID: 5, Address: tombstone.Address, Clean: true, Since: tombstone.LastHeartbeat}
 	returned := tombstone
 	returned.LastHeartbeat = clean.Since.Add(time.Second)
 
@@ -40,15 +41,15 @@ func TestOutcomeOfStore(t *testing.T) {
 		{"replaced", stores{tombstone, {ID: 6, Address: tombstone.Address}}, none, outcome{state: "Tombstone"}},
 		{"cleaned", stores{tombstone}, clean, outcome{state: "Removed"}},
 		{"cleaned and dropped by PD", nil, clean, outcome{state: "Removed"}},
-		{"heartbeat after the cleanup", stores{returned}, clean, outcome{state: StateNotClean, isUnfinished: true}},
-		{"unfinished cleanup", nil, state.RemovedHost{ID: 5}, outcome{state: StateNotClean, isUnfinished: true}},
-		{"abandoned", nil, state.RemovedHost{ID: 5, Abandoned: true}, outcome{state: "Removed", hasFiles: true}},
+		{"heartbeat after the cleanup", stores{returned}, clean, outcome{state: job.RemovalNotCleaned, isUnfinished: true}},
+		{"unfinished cleanup", nil, state.RemovedHost{ID: 5, Address: tombstone.Address}, outcome{state: job.RemovalNotCleaned, isUnfinished: true}},
+		{"abandoned", nil, state.RemovedHost{ID: 5, Address: tombstone.Address, Abandoned: true}, outcome{state: job.RemovalFilesLeft}},
 		{"dropped by another tool", nil, none, outcome{state: "not in PD"}},
 	} {
 		undo := state.UndoRecords{5: {Address: tombstone.Address}}
-		s := storeHistories(clustertest.Snapshot(test.stores...), nil, undo, state.RemovedHosts{"5": test.host})[0]
+		s := storeHistories(clustertest.Snapshot(test.stores...), nil, nil, undo, state.RemovedHosts{"5": test.host})[0]
 
-		if got := (outcome{s.State, s.IsUnfinished(), s.FilesLeft}); got != test.want {
+		if got := (outcome{s.State, s.IsUnfinished()}); got != test.want {
 			t.Errorf("%s: got %+v, want %+v", test.name, got, test.want)
 		}
 	}

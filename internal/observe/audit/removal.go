@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/engine/job"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
@@ -31,7 +32,7 @@ func (h *History) Removals() []*Removal {
 
 		removals = append(removals, &Removal{ScaleIns: scaleIns, StoreHistory: StoreHistory{
 			StoreRef:  state.StoreRef{ID: last.StoreID, Address: last.Address},
-			State:     last.Result,
+			State:     job.Removal(last.Result),
 			StartedAt: last.StartedAt,
 			Regions:   last.InitialRegions,
 			Migrated:  last.Moved(),

@@ -20,8 +20,8 @@ func TestPruneIsAdvisedOnlyIfSafeAndNeeded(t *testing.T) {
 	listed := topology.Node{Store: &store, Instance: new(topology.Instance)}
 	unlisted := topology.Node{Store: &store}
 	empty := regions{5: {}}
-	clean := state.RemovedHosts{"5": {ID: 5, Clean: true}}
-	dirty := state.RemovedHosts{"5": {ID: 5}}
+	clean := state.RemovedHosts{"5": {ID: 5, Address: store.Address, Clean: true, Since: store.LastHeartbeat}}
+	dirty := state.RemovedHosts{"5": {ID: 5, Address: store.Address}}
 
 	running := advice.Works{5: {Job: "a", RunBy: "alice", Prunes: true}}
 	interrupted := advice.Works{5: {Job: "a", Prunes: true}}

@@ -12,10 +12,10 @@ import (
 	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/analysis/placement"
+	"ebb/internal/engine/job"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
 	"ebb/internal/observe/jobview"
-	"ebb/internal/state"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -211,8 +211,8 @@ func (inv *Inventory) newNode(node topology.Node) Node {
 			n.Status = "Pending Offline"
 		}
 
-		if record := inv.Removed.Of(s.ID); in == nil && s.Gone() && record.ID != 0 {
-			n.Status = describeRemoval(record)
+		if s.Gone() {
+			n.Status = string(inv.removalOf(node))
 		}
 
 	case node.Ambiguous():
@@ -235,19 +235,16 @@ func (inv *Inventory) newNode(node topology.Node) Node {
 	return n
 }
 
-// statusRemoved is the status of a Tombstone store whose host ebb has cleaned.
-const statusRemoved = "Removed"
-
-// describeRemoval returns the status of a Tombstone store whose node ebb has removed from the topology.
-func describeRemoval(record state.RemovedHost) string {
-	switch {
-	case record.Clean:
-		return statusRemoved
-	case record.Abandoned:
-		return "Removed (files left)"
+// removalOf returns how far the removal of a node's store is.
+func (inv *Inventory) removalOf(n topology.Node) job.Removal {
+	store := &job.StoreSpec{ID: n.Store.ID, Address: n.Store.Address}
+	if n.Instance != nil {
+		store.Node = n.Instance.ID
 	}
 
-	return "Removed (not cleaned)"
+	now := job.Observation{Stores: cluster.IndexStores(inv.Snapshot.Stores), Hosts: inv.Removed, Topology: inv.Topology}
+
+	return now.Removal(store)
 }
 
 // memberStatus returns the status of a PD member in tiup's notation: "|L" marks the leader, and "|UI" the
@@ -379,7 +376,7 @@ func (r *Listing) Filter(match *topology.Match, names, roles []string) error {
 
 // OmitRemoved drops the nodes that ebb has removed and that need no action. One of the notes names them.
 func (r *Listing) OmitRemoved() {
-	r.Nodes = slices.DeleteFunc(r.Nodes, func(n Node) bool { return n.Status == statusRemoved && n.Store.Regions == 0 })
+	r.Nodes = slices.DeleteFunc(r.Nodes, func(n Node) bool { return n.Status == string(job.RemovalDone) && n.Store.Regions == 0 })
 }
 
 // hasStore reports whether the report lists the node of a store of a job.

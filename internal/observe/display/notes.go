@@ -8,6 +8,7 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/movement"
+	"ebb/internal/engine/job"
 	"ebb/internal/migration/progress"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -120,14 +121,11 @@ func (inv *Inventory) describeDriftOf(n topology.Node, names string) advice.Advi
 	}
 
 	early, wasRead := inv.EarlyTombstones[s.ID]
-
-	record := inv.Removed.Of(s.ID)
-	isRemoved := record.ID != 0
-	uncleaned := isRemoved && !record.Clean && !record.Abandoned
+	removal := inv.removalOf(n)
 
 	// An interrupted job does not clean a host that has been left for later.
 	work := inv.Works[s.ID]
-	awaitsTeardown := work.IsPruning() || work.Prunes && (in != nil || !uncleaned)
+	awaitsTeardown := work.IsPruning() || work.Prunes && removal != job.RemovalNotCleaned
 
 	switch {
 	case early.Regions > 0: // reported by describeConditions
@@ -137,7 +135,7 @@ func (inv *Inventory) describeDriftOf(n topology.Node, names string) advice.Advi
 
 	case s.Gone() && awaitsTeardown, work.Rebuilds: // the job shows the next step
 
-	case in == nil && uncleaned:
+	case removal == job.RemovalNotCleaned:
 		return advice.New("host not cleaned yet: %s. If it comes back: %v", names, inv.adviseRemoval(advice.Prune.On(inv.ClusterArgs), s))
 
 	case in != nil && s.Gone():
@@ -156,11 +154,11 @@ func (inv *Inventory) describeDriftOf(n topology.Node, names string) advice.Advi
 	case !s.Gone():
 		return advice.Text("in PD, but not in the topology: " + names)
 
-	case record.Abandoned && topology.Successor(inv.Snapshot.Stores, s) == nil: // a new store can be using the disk
+	case removal == job.RemovalFilesLeft && topology.Successor(inv.Snapshot.Stores, s) == nil: // a new store can be using the disk
 		return advice.Text("removed without deleting the files: " + names + ". PD lists such stores as Tombstone for 30 days; " +
 			"after that, nothing keeps their old data from rejoining, so erase it")
 
-	case isRemoved:
+	case removal.HasLeftTopology():
 		return advice.Text("removed, no action needed: " + names + ". PD lists such stores as Tombstone for 30 days")
 
 	case topology.Successor(inv.Snapshot.Stores, s) == nil:

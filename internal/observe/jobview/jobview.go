@@ -54,9 +54,11 @@ type JobView struct {
 // StoreView is the progress of one store of a job.
 type StoreView struct {
 	job.StoreSpec
-	// Phase is Up, Offline, Tombstone or Removed.
-	Phase job.Phase `json:"phase"`
-	// Since is when ebb saw the store reach its phase. It is omitted if no process was running the job then.
+	// Removal is Up, Offline, Tombstone, "not in PD", "Removed (not cleaned)", "Removed (files left)" or Removed.
+	Removal job.Removal `json:"phase"`
+	// Phase is how far the job has taken the store.
+	Phase job.Phase `json:"-"`
+	// Since is when the job saw the store reach its last phase. It is omitted if no process was running the job then.
 	Since time.Time `json:"since,omitzero"`
 	// WaitingFor describes the next required event. It is omitted for a finished or cancelled store.
 	WaitingFor string `json:"waiting_for,omitempty"`
@@ -134,7 +136,7 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 	var ahead *job.StoreSpec // the store that a queued one waits for
 
 	for i, s := range one.Spec.Stores {
-		store := StoreView{StoreSpec: s, Phase: jobs.Phase(one, &s), ApprovalEnded: jobs.HasApprovalEnded(one, &s)}
+		store := StoreView{StoreSpec: s, Removal: jobs.Removal(&s), Phase: jobs.Phase(one, &s), ApprovalEnded: jobs.HasApprovalEnded(one, &s)}
 		if status := one.Status.Stores[s.Key()]; status.Phase == store.Phase {
 			store.Since = status.Since
 		}

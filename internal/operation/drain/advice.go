@@ -11,6 +11,7 @@ import (
 	"ebb/internal/observe/jobview"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -28,15 +29,21 @@ func AdviseWatching(sess *session.Session, nodes []topology.Node) advice.Advice 
 // minReportedWait is how long a wait has to be for a report to show more than its last line.
 const minReportedWait = time.Minute
 
-// ReportTombstones reports the stores that have become Tombstone, and the next steps.
+// ReportTombstones reports the stores that have become Tombstone, or have been removed since, and the next steps.
 func ReportTombstones(ctx context.Context, r *reconcile.Reconciler, started time.Time) {
-	r.Env().Resultf("%s Tombstone", r.Stores().In(job.Tombstone).WithVerb())
+	drained := r.Stores().In(job.Tombstone)
+
+	for _, stores := range lists.Groups(drained, func(s reconcile.Store) string { return string(r.Removal(s)) }) {
+		r.Env().Resultf("%s %s", reconcile.Stores(stores).WithVerb(), r.Removal(stores[0]))
+	}
 
 	if sess := r.Session(); sess.Env.Now().Sub(started) >= minReportedWait {
 		r.Env().NextStepf("for a report: %v", advice.Audit.On(sess.ClusterArgs, r.Stores().IDs()...).With(advice.HTML("report.html")))
 	}
 
-	RemindToPrune(ctx, r, r.Stores().In(job.Tombstone).IDs())
+	if uncleaned := drained.Except(func(s reconcile.Store) bool { return r.Removal(s) == job.RemovalDone }); len(uncleaned) > 0 {
+		RemindToPrune(ctx, r, uncleaned.IDs())
+	}
 }
 
 // RemindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start. It names

@@ -257,6 +257,7 @@ func (o *oracle) compareJobs(p *process, shown document) {
 		for _, s := range j.Stores {
 			isTrue := map[string]bool{
 				"Up": now.isUp(s.ID), "Offline": now.isOffline(s.ID), "Tombstone": now.isRemoved(s.ID), "Removed": now.isRemoved(s.ID),
+				"Removed (not cleaned)": now.isRemoved(s.ID), "Removed (files left)": now.isRemoved(s.ID), "not in PD": now.isRemoved(s.ID),
 			}
 
 			if is, isChecked := isTrue[s.Phase]; isChecked && !is {
