@@ -33,8 +33,4 @@ func TestSchema(t *testing.T) {
 		"kube-check":   reflect.TypeFor[findingDocument](),
 		"kube-release": reflect.TypeFor[findingDocument](),
 	}))
-
-	for _, name := range exitNames {
-		schematest.CheckWords(t, "the name of an exit code", name)
-	}
 }

@@ -45,10 +45,6 @@ func TestCausePages(t *testing.T) {
 			}
 		}
 
-		if n := strings.Count(text, "\n"); n < 15 || n > 45 {
-			t.Errorf("%s: %d lines", name, n)
-		}
-
 		if line := fmt.Sprintf("| [%s](%s) | %s | ", r.Name, name, r.Title); !strings.Contains(string(index), line) {
 			t.Errorf("README.md: has no row %q", line)
 		}

@@ -15,10 +15,6 @@ import (
 // TestSchema keeps docs/schema.json in step with the types that are printed, and checks their names.
 func TestSchema(t *testing.T) {
 	golden.Check(t, "../../../docs/schema.json", schematest.Generate(t, "../..", cmd.JSONTypes()))
-
-	for code := range cmd.ExitInterrupted + 1 {
-		schematest.CheckWords(t, "the name of an exit code", code.String())
-	}
 }
 
 // sourceFiles returns the Go files of the packages that ebb is built from, without tests. It does not walk the

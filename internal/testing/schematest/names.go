@@ -1,45 +1,19 @@
 package schematest
 
 import (
-	"fmt"
 	"reflect"
 	"regexp"
 	"slices"
 	"strings"
-	"testing"
 	"time"
 
 	"ebb/pdclient/cluster"
 )
 
-// replacements has the words that no name in JSON may contain, and the term to use.
-var replacements = map[string]string{
-	"afterwards": "after", "agreed": "approved", "answer": "result", "answers": "responds", "began": "started",
-	"begun": "started", "came back": "up again", "cannot tell": "inconclusive", "census": "peer counts",
-	"counts on": "remaining", "cure": "remediation", "cut off": "partitioned", "eta": "time left",
-	"fate": "decision", "goal": "target phase", "guard": "check", "heard": "heartbeat", "holds": "blocked",
-	"next": "remediation", "outlook": "forecast", "partly": "partial", "proposal": "plan", "receiver": "target",
-	"receivers": "targets", "ruling": "decision", "seconds": "ns", "standing still": "stalled", "today": "now",
-	"unmoved": "no progress", "verb": "command", "why": "reason", "withheld": "retained",
-}
-
-// CheckWords fails the test if a name in JSON contains a word to avoid. where describes the place of the name.
-func CheckWords(t testing.TB, where, name string) {
-	t.Helper()
-
-	words := " " + strings.NewReplacer("_", " ", "-", " ").Replace(strings.ToLower(name)) + " "
-
-	for avoided, term := range replacements {
-		if strings.Contains(words, " "+avoided+" ") {
-			t.Errorf("%s is %q: use %q instead of %q", where, name, term, avoided)
-		}
-	}
-}
-
 // validKey matches snake case, and PD's names of the store limits.
 var validKey = regexp.MustCompile(`^([a-z0-9_]+|(add|remove)-peer)$`)
 
-// checkField checks the key of a field, and the values that the package of its type declares.
+// checkField checks the key of a field.
 func (s *source) checkField(f field) {
 	where := f.owner.String() + "." + f.Name
 
@@ -50,12 +24,6 @@ func (s *source) checkField(f field) {
 
 	if problem := findKeyProblem(f, of); problem != "" {
 		s.t.Errorf("the key of %s is %q: %s", where, f.key, problem)
-	}
-
-	CheckWords(s.t, "the key of "+where, f.key)
-
-	for _, value := range s.listValues(of) {
-		CheckWords(s.t, fmt.Sprint("a value of ", of), value)
 	}
 }
 

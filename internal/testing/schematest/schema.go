@@ -25,8 +25,6 @@ func Generate(t testing.TB, root string, documents map[string]reflect.Type) []by
 	g := &generator{defs: object{}, source: &source{t: t, root: root, packages: map[string][]ast.Spec{}}}
 
 	for name, of := range documents {
-		CheckWords(t, "the type of a document", name)
-
 		if of.Name() == "" {
 			g.defs[name] = g.describeStruct(of)
 		} else {

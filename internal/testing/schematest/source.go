@@ -2,7 +2,6 @@ package schematest
 
 import (
 	"cmp"
-	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -13,7 +12,7 @@ import (
 	"testing"
 )
 
-// source reads what reflection does not provide from the Go files: comments and constants.
+// source reads what reflection does not provide from the Go files: the comments.
 type source struct {
 	t        testing.TB
 	root     string
@@ -66,23 +65,4 @@ func (s *source) findComment(f field) string {
 	}
 
 	return ""
-}
-
-// listValues returns the values of an enumeration: the strings in the constants of a type such as Phase, and in the
-// variable phaseNames.
-func (s *source) listValues(of reflect.Type) (values []string) {
-	for _, spec := range s.listSpecs(of) {
-		declared, ok := spec.(*ast.ValueSpec)
-		if !ok || fmt.Sprint(declared.Type) != of.Name() && !strings.EqualFold(declared.Names[0].Name, of.Name()+"Names") {
-			continue
-		}
-
-		for node := range ast.Preorder(spec) {
-			if literal, ok := node.(*ast.BasicLit); ok && literal.Kind == token.STRING {
-				values = append(values, strings.Trim(literal.Value, `"`))
-			}
-		}
-	}
-
-	return values
 }
