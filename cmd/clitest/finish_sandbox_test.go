@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -42,6 +43,10 @@ type sandbox struct {
 	isUnprivileged bool
 	// beforeRun, if set, is called before each command of ebb. If it returns an error, the command fails.
 	beforeRun func(context.Context, sshexec.Cmd) error
+	// outputs has the output of each read-only command since the last change. An inspection starts about 50 processes,
+	// and a refusal, the dry run of its advice and the next command all inspect the same host. Only write and enter
+	// may change a sandbox.
+	outputs atomic.Pointer[sync.Map]
 }
 
 var checkNamespaces = sync.OnceValue(func() error {
@@ -103,6 +108,8 @@ func (s *sandbox) has(name string) bool {
 }
 
 func (s *sandbox) write(mode fs.FileMode, files ownershiptest.Files) {
+	defer s.outputs.Store(new(sync.Map))
+
 	for name, f := range files {
 		name = s.path(name)
 
@@ -135,7 +142,29 @@ func (s *sandbox) shell(script string, args ...string) string {
 	return out
 }
 
+// enter runs a program that may change the sandbox.
 func (s *sandbox) enter(ctx context.Context, argv []string) (string, error) {
+	defer s.outputs.Store(new(sync.Map))
+
+	return s.execute(ctx, argv)
+}
+
+// query runs a program that changes nothing, unless it has succeeded since the last change.
+func (s *sandbox) query(ctx context.Context, argv []string) (string, error) {
+	outputs, key := s.outputs.Load(), strings.Join(argv, "\x00")
+	if out, ok := outputs.Load(key); ok {
+		return out.(string), ctx.Err()
+	}
+
+	out, err := s.execute(ctx, argv)
+	if err == nil {
+		outputs.Store(key, out)
+	}
+
+	return out, err
+}
+
+func (s *sandbox) execute(ctx context.Context, argv []string) (string, error) {
 	c := exec.CommandContext(ctx, "nsenter",
 		append([]string{"-t", s.pid, "-U", "-m", "-p", "-n", "-r", "-w", "--preserve-credentials"}, argv...)...)
 	c.Env = []string{sandboxPath, "HOME=/home/tidb"}
@@ -151,9 +180,14 @@ func (s *sandbox) enter(ctx context.Context, argv []string) (string, error) {
 // inventory returns an item for each file and link, which starts with its mode and ends with its path, and for each
 // process that "stranger" has started.
 func (s *sandbox) inventory() []string {
-	return strings.Split(s.shell(`
+	out, err := s.query(s.t.Context(), []string{"sh", "-ec", `
 find / -regex '/\(proc\|usr\|s?bin\|lib\|lib64\|etc/alternatives\)' -prune -o -type f,l -printf '%m %s %T@ %p\0'
-while read -r pid; do [ ! -e "/proc/$pid/exe" ] || printf 'process %s\0' "$pid"; done </run/strangers`), "\x00")
+while read -r pid; do [ ! -e "/proc/$pid/exe" ] || printf 'process %s\0' "$pid"; done </run/strangers`})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+
+	return strings.Split(out, "\x00")
 }
 
 func (s *sandbox) isUnitRunning() bool { return s.has("/run/" + finishUnit + ".pid") }
@@ -167,6 +201,10 @@ func (s *sandbox) Run(ctx context.Context, c sshexec.Cmd) (string, error) {
 
 	if s.isUnprivileged {
 		c.Argv = append([]string{"setpriv", "--bounding-set=-all"}, c.Argv...)
+	}
+
+	if c.ReadOnly {
+		return s.query(ctx, c.Argv)
 	}
 
 	return s.enter(ctx, c.Argv)

@@ -17,5 +17,8 @@ done
 mount --bind /dev/null dev/null
 mount -t proc proc proc
 
+# Each read of /proc/net/tcp scans the whole table of connections. Since Linux 6.1, a new namespace can have a small one.
+{ echo 128 >/proc/sys/net/ipv4/tcp_child_ehash_entries; } 2>/dev/null || :
+
 # wait also reaps the orphans.
-exec chroot . sh -c 'exec 3<&0; read -r _ <&3 & echo ready; wait'
+exec unshare -n chroot . sh -c 'exec 3<&0; read -r _ <&3 & echo ready; wait'
