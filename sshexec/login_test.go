@@ -206,11 +206,17 @@ func testUnreachable(t *testing.T, transport sshexec.Transport) {
 	}
 	defer mute.Close()
 
-	for want, address := range map[string]string{"refused": "127.0.0.1:1", "no response within": mute.Addr().String()} {
+	for want, c := range map[string]struct {
+		address string
+		timeout time.Duration
+	}{
+		"refused":            {"127.0.0.1:1", time.Minute}, // a busy machine needs more than a second to start ssh
+		"no response within": {mute.Addr().String(), time.Second},
+	} {
 		pool := newPool(t,
-			sshexec.PoolOptions{Transport: transport, ConnectTimeout: time.Second, KnownHosts: []string{os.DevNull}})
+			sshexec.PoolOptions{Transport: transport, ConnectTimeout: c.timeout, KnownHosts: []string{os.DevNull}})
 
-		if err := pool.checkLogin(want, address, want); !errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrIndirect) {
+		if err := pool.checkLogin(want, c.address, want); !errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrIndirect) {
 			t.Error(err)
 		}
 	}
