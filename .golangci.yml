@@ -304,7 +304,7 @@ linters:
         linters: [revive]
         text: "^(exported|unused-parameter)"
       # The places that own the process.
-      - path: ^(internal/cli/ui|internal/testing/testreport|cmd/ebb|cmd/gen-man|examples)/
+      - path: ^(internal/cli/ui|internal/testing/(quick|testreport)|cmd/ebb|cmd/gen-man|examples)/
         linters: [forbidigo]
       # The playground is a main program of its own, and what it starts ends by
       # being stopped, not with the context of the call that started it.

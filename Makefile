@@ -27,6 +27,8 @@ PLATFORM ?=
 # make e2e PD_SERVER=~/.tiup/components/pd/v8.5.7/pd-server
 PD_SERVER ?=
 
+# make quick SINCE=main
+SINCE    ?=
 # make test RACE=1
 RACE     ?=
 # make test COVER=1 prints the coverage of the main module.
@@ -69,7 +71,11 @@ kube:
 	@mkdir -p $(BIN)
 	cd kube && $(GOBUILD) -o ../$(BIN)/ebb-kube .
 
-.PHONY: race race-long cover fuzz e2e-core exhaustive
+.PHONY: quick race race-long cover fuzz e2e-core exhaustive
+
+quick: export GOGC := 400
+quick: deps $(BIN)/testreport ## run the tests that the uncommitted change most likely affects (SINCE=REF for more)
+	@go run ./internal/testing/quick -since '$(SINCE)' | $(REPORT)
 
 # The modules are tested in turn. Each has tests that use real time, and those fail if another module starves them.
 test: test-main test-playground test-kube ## run the tests of all modules with -short
