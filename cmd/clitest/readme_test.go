@@ -34,6 +34,7 @@ var testedElsewhere = map[string]string{
 	"go install":       ".ci/package",
 	"cd /tmp/play":     "the shell",
 	"ebb playground":   "example_quick_start in playground/e2e",
+	"pd-ctl":           "example_rate in playground/e2e",
 	"mirror":           "make dist-test checks the archive",
 	"ebb pd restore":   "example_all_pds_gone in playground/e2e",
 	"ebb pd defrag":    "TestPDDefragRecoversFullDatabase in playground/e2e",
