@@ -180,7 +180,7 @@ func (s *sandbox) execute(ctx context.Context, argv []string) (string, error) {
 // inventory returns an item for each file and link, which starts with its mode and ends with its path, and for each
 // process that "stranger" has started.
 func (s *sandbox) inventory() []string {
-	out, err := s.query(s.t.Context(), []string{"sh", "-ec", `
+	out, err := s.execute(s.t.Context(), []string{"sh", "-ec", `
 find / -regex '/\(proc\|usr\|s?bin\|lib\|lib64\|etc/alternatives\)' -prune -o -type f,l -printf '%m %s %T@ %p\0'
 while read -r pid; do [ ! -e "/proc/$pid/exe" ] || printf 'process %s\0' "$pid"; done </run/strangers`})
 	if err != nil {
