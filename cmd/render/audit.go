@@ -11,6 +11,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/observe/audit"
 	"ebb/internal/observe/sampling"
+	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -207,7 +208,7 @@ func describeStall(stall *sampling.Stall) string {
 }
 
 func describeRun(c state.Operation) string {
-	if c.Retry == 0 {
+	if c.Retry == 0 || c.Command == change.OpPause { // a timer repeats a pause that has succeeded
 		return c.Command
 	}
 

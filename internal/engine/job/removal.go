@@ -5,7 +5,7 @@ import (
 	"ebb/topology"
 )
 
-// Removal is how far the removal of a store is, in the words of every screen and JSON document.
+// Removal is how far the removal of a store is, as screens and JSON show it. It is more detailed than [Phase].
 type Removal string
 
 // The values of Removal.
@@ -17,7 +17,7 @@ const (
 	// RemovalNotInPD means that another tool, or PD itself, has deleted the record of the store.
 	RemovalNotInPD Removal = "not in PD"
 
-	// With the remaining values, ebb has removed the node from the topology.
+	// The following values mean that ebb has removed the node from the topology.
 	RemovalNotCleaned Removal = "Removed (not cleaned)" // the host still has to be cleaned
 	RemovalFilesLeft  Removal = "Removed (files left)"  // by --cleanup=never, or as the old copy of a rebuild
 	RemovalDone       Removal = "Removed"               // the host is clean
@@ -30,7 +30,11 @@ func (r Removal) HasLeftTopology() bool {
 
 // Removal returns how far the removal of a store is. It uses only the ID, the address and the node of s.
 func (o *Observation) Removal(s *StoreSpec) Removal {
-	store, host := o.Stores[s.ID], o.Hosts.Find(s.ID, s.Address)
+	store, host := o.Stores[s.ID], o.Hosts.Of(s.ID)
+	if store == nil {
+		host = o.Hosts.Find(s.ID, s.Address)
+	}
+
 	hasHostRecord := host.Address != ""
 	hasNode := o.isInTopology(s) && !o.hasTombstoneSuccessor(s)
 
@@ -45,6 +49,8 @@ func (o *Observation) Removal(s *StoreSpec) Removal {
 		return RemovalFilesLeft
 	case host.Clean && (store == nil || o.Hosts.IsClean(store)):
 		return RemovalDone
+	case o.Topology == nil && host.StartedOn != "" && !host.Clean && !o.HasSuccessor(s): // the node leaves after the teardown
+		return RemovalTombstone
 	}
 
 	return RemovalNotCleaned

@@ -241,7 +241,11 @@ func (s *StoreHistory) countMigrated(now *cluster.Store) {
 
 // setState sets the fields that follow from the present state of the cluster.
 func (s *StoreHistory) setState(now *job.Observation) {
-	store := &job.StoreSpec{ID: s.ID, Address: s.Address, Node: now.Hosts.Find(s.ID, s.Address).Node}
+	store := &job.StoreSpec{ID: s.ID, Address: s.Address}
+	if !s.Host.Clean && !s.Host.Abandoned { // after a finished removal, the node can be a new deployment
+		store.Node = s.Host.Node
+	}
+
 	s.State = now.Removal(store)
 
 	if s.State == job.RemovalDone || s.State == job.RemovalFilesLeft {
