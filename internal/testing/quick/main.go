@@ -11,7 +11,10 @@
 //   - the tests of each package with a changed file, unless the package is too large for that;
 //   - each changed script, and the tests in each changed test file;
 //   - the tests in each file that has the path of a changed file, or of a directory above it, in a string;
-//   - the scripts and the tests of the command line that share the most rare words with the changed functions.
+//   - after a change to ebb, the tests of package cmd, and the scripts and the tests of the command line that share the
+//     most rare words with the changed functions.
+//
+// In a package that starts real servers (e2e and acceptance), it runs only the changed scripts.
 //
 // It prints the output of "go test -json". The exit code is 1 if code does not compile, or a test fails.
 package main
@@ -143,6 +146,10 @@ func (p *testPackage) runTests() error {
 	cmd := exec.Command("go", "test", "-C", p.dir, "-json", "-vet=off", "-short", "-parallel=12")
 	if !p.isWhole {
 		cmd.Args = append(cmd.Args, "-run", formatPattern(names))
+	}
+
+	if p.needsServers() { // these tests build ebb themselves, which the cache of go test does not notice
+		cmd.Args = append(cmd.Args, "-count=1")
 	}
 
 	// The argument makes go test cache the result.

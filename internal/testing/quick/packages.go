@@ -106,6 +106,8 @@ func (p *testPackage) addTestFile(file string) error {
 			}
 		case *ast.BasicLit:
 			if text, _ := strconv.Unquote(node.Value); text == ".." || strings.Index(text, "/") > 0 {
+				text = strings.NewReplacer("%s", "*", "%d", "*").Replace(text)
+
 				// Package golden takes paths that are relative to testdata.
 				p.paths[file] = append(p.paths[file], path.Join(p.dir, text), path.Join(p.dir, "testdata", text))
 			}
@@ -128,7 +130,7 @@ func (p *testPackage) needsServers() bool { return path.Base(p.dir) == "e2e" || 
 func (p *testPackage) command() string {
 	switch {
 	case !p.needsServers():
-		return "go test -short -C " + p.dir
+		return "go test -C " + p.dir + " -short"
 	case p.module == "playground":
 		return "make e2e"
 	}

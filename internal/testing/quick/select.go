@@ -31,10 +31,13 @@ func selectTests(c *change, packages []*testPackage) {
 
 		owner.isChanged = true
 		isTestCode := strings.HasSuffix(file, "_test.go") || strings.Contains(file, "/testdata/")
+		changesEbb := owner.module == "." && !isTestCode && !isDocument(file)
 
-		for dir := range sampleSizes {
-			if owner.module == "." && !isTestCode && !isDocument(file) || owner.dir == dir && strings.HasSuffix(file, ".go") {
-				queries[dir] = append(queries[dir], file)
+		for _, p := range packages {
+			p.isWhole = p.isWhole || changesEbb && p.dir == "cmd"
+
+			if sampleSizes[p.dir] > 0 && (changesEbb || p == owner && path.Ext(file) != ".txtar") {
+				queries[p.dir] = append(queries[p.dir], file)
 			}
 		}
 
@@ -112,7 +115,7 @@ func rankTests(tests []test, c *change, files []string) []test {
 	weights, frequency := make(map[string]map[string]float64), make(map[string]float64)
 
 	for _, t := range tests {
-		weights[t.name] = weighWords(t.name, t.source)
+		weights[t.name] = weighWords(t.name+" "+path.Base(t.file), t.source)
 		for word := range weights[t.name] {
 			frequency[word]++
 		}
