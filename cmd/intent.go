@@ -56,7 +56,8 @@ var teardownFlagNames = []string{"cleanup", "confirm-dir", "keep-data", "keep-mo
 // cleanups has the values of --cleanup.
 var cleanups = map[string]job.Cleanup{"now": job.CleanupNow, "later": job.CleanupLater, "never": job.CleanupNever}
 
-// parse validates the flags, and returns the intent without its target stores. nodes are the values of -N.
+// parse validates the flags, and returns the intent. To stays empty, because only the cluster can resolve --to.
+// nodes are the values of -N.
 func (f *intentFlags) parse(c *cobra.Command, nodes []string) (job.Intent, error) {
 	speed, err := parseSpeed(c, f.speed)
 	if err != nil {

@@ -13,12 +13,12 @@ import (
 	"ebb/topology"
 )
 
-// NamesOnlyDeadStores reports whether a scale-in of nodes, which names have selected, is a removal of dead stores.
-// Such a command ignores pauses, queues, and the risks fault-tolerance and degraded.
+// NamesOnlyDeadStores reports whether a scale-in is a removal of dead stores, which ignores pauses, queues, and the
+// risks fault-tolerance and degraded. names are the values of -N, and nodes are the nodes that they select.
 //
-// A command that also names a store that has already left is not. It continues a queue, and must not skip the
-// checks just because its last store briefly sends no heartbeats. Stores that have left do not count if they are
-// selected by the name of a host that has other stores.
+// It returns false if a selected store is Tombstone or unknown to PD. Such a command continues a queue, and must not
+// skip the checks because its last store briefly sends no heartbeats. That store is ignored if -N names its host,
+// and another selected store remains on that host.
 func NamesOnlyDeadStores(snap *cluster.Snapshot, names []string, nodes []topology.Node) bool {
 	var ids []cluster.StoreID
 

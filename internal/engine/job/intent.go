@@ -8,8 +8,8 @@ import (
 
 // Intent is what an operator asks of a job, apart from its stores: a command and its flags.
 //
-// It has none of the flags that approve something, such as --accept-risk and --override. Anyone can forge a job, so a
-// printed command must not take those from one.
+// It omits the flags that approve something, such as --accept-risk and --override. Anyone who can write to PD can forge
+// a job, so ebb must not copy these flags from a job into a printed command.
 type Intent struct {
 	// Operation is scale-in, prune or force-remove.
 	Operation string
@@ -30,7 +30,7 @@ type Intent struct {
 	KeepMonitoring bool
 }
 
-// Traits returns those of the operation.
+// Traits returns the traits of the intent's operation.
 func (i Intent) Traits() change.Traits { return change.TraitsOf(i.Operation) }
 
 // Options returns the flags that express the intent. It omits those that the operation does not have.
@@ -96,7 +96,7 @@ func (i Intent) Spec(entries []StoreSpec, acceptedRisks []string) Spec {
 	}
 }
 
-// Intent returns what the job still asks for. It lacks KeepData, which is a protection of single stores, and applies anyway.
+// Intent returns the intent of the job. It omits KeepData, which is stored as a protection, and applies without the flag.
 func (j *Job) Intent() Intent {
 	spec := &j.Spec
 	isRebuild := j.Traits().Destroys && spec.HasRebuild()
