@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -133,9 +134,6 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 			env.printMessage(kindNote, "%s", note)
 		}
 	})
-	if err != nil {
-		return err
-	}
 
-	return pdErr
+	return cmp.Or(err, pdErr)
 }

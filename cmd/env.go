@@ -172,11 +172,7 @@ func (e *Env) runChild(ctx context.Context, path string, args []string, replace 
 // resumeHint returns the hint for resuming an operation. resume is the zero value if repeating the command
 // is enough.
 func (e *Env) resumeHint(resume advice.Advice) advice.Advice {
-	if !resume.IsZero() {
-		return resume
-	}
-
-	return advice.New("to resume: %v", e.sameCommand())
+	return resume.Or(advice.New("to resume: %v", e.sameCommand()))
 }
 
 // sameCommand returns the current command line, quoted for a shell, with -N added for stores that were

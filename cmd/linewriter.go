@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -76,10 +77,5 @@ func (l *lineWriter) formatJSON(text []byte) []byte {
 // finish flushes the buffered lines, even if producing the output failed with err. It returns err, or
 // else the error of the flush.
 func (l *lineWriter) finish(err error) error {
-	flushErr := l.flush()
-	if err != nil {
-		return err
-	}
-
-	return flushErr
+	return cmp.Or(err, l.flush())
 }

@@ -130,6 +130,7 @@ func New(config Config) (*Client, error) {
 			"write http://HOST:2379")
 	}
 
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	config.Timeout = cmp.Or(max(config.Timeout, 0), 30*time.Second)
 
 	if config.Dial == nil {
@@ -146,10 +147,6 @@ func New(config Config) (*Client, error) {
 
 	if config.Slow == nil {
 		config.Slow = func(string, time.Duration, bool) {}
-	}
-
-	if config.Logger == nil {
-		config.Logger = slog.New(slog.DiscardHandler)
 	}
 
 	c := &Client{

@@ -162,6 +162,7 @@ func NewPool(options PoolOptions) *Pool {
 		accepted:       map[string]ssh.PublicKey{},
 		promptFailures: map[string]error{},
 	}
+	p.Home = cmp.Or(p.Home, os.Getenv("HOME"))
 	p.Keyring = cmp.Or(p.Keyring, new(Keyring))
 	p.Logger = cmp.Or(p.Logger, slog.New(slog.DiscardHandler))
 	p.ConnectTimeout = cmp.Or(p.ConnectTimeout, 10*time.Second)
@@ -170,10 +171,6 @@ func NewPool(options PoolOptions) *Pool {
 
 	if p.OnWait == nil {
 		p.OnWait = func(string, string) func() { return func() {} }
-	}
-
-	if p.Home == "" {
-		p.Home = os.Getenv("HOME")
 	}
 
 	if p.User == "" || p.Home == "" {

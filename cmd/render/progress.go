@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -154,10 +155,7 @@ func (p *Progress) showActivity(plan *change.Plan) {
 		return
 	}
 
-	activity := plan.View.Activity
-	if activity == "" {
-		activity = "applying the plan"
-	}
+	activity := cmp.Or(plan.View.Activity, "applying the plan")
 
 	text := fmt.Sprintf("%s (step %s of %s)", capitalize(activity), humanize.Count(run.finished+1), humanize.Count(len(plan.Steps)))
 
@@ -284,12 +282,7 @@ func (p *Progress) printStep(plan *change.Plan, o change.Outcome) {
 
 	switch o.Result {
 	case change.Done:
-		text := describeDone(plan, o)
-		if text == "" {
-			text = "done: " + o.Step.Text
-		}
-
-		p.Line(Success, text+note)
+		p.Line(Success, cmp.Or(describeDone(plan, o), "done: "+o.Step.Text)+note)
 
 	case change.AlreadyDone:
 		p.Line(Neutral, "already done: "+o.Step.Text)

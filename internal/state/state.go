@@ -9,6 +9,7 @@
 package state
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -65,11 +66,7 @@ func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each
 			unreported = &InvalidKeyError{key, err}
 		}
 	})
-	if err == nil {
-		err = unreported
-	}
-
-	if err != nil {
+	if err := cmp.Or(err, unreported); err != nil {
 		return fmt.Errorf("read ebb's state: %w", err)
 	}
 

@@ -202,11 +202,7 @@ func InventoryFiles() ([]string, error) {
 	own, err := clusterFiles("cluster", metaName, scaleOutLock)
 	dm, dmErr := clusterFiles("dm", metaName, scaleOutLock)
 
-	if err == nil {
-		err = dmErr
-	}
-
-	return append(own, dm...), err
+	return append(own, dm...), cmp.Or(err, dmErr)
 }
 
 // ClusterDir returns the directory of the tiup cluster whose meta.yaml this is, or "" for any other file.

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -30,11 +31,7 @@ func (s Storage) History(ctx context.Context) (all []FirstApproval, err error) {
 		name, address, _ := strings.Cut(strings.TrimPrefix(key, historyPrefix), "@")
 
 		id, err := strconv.ParseUint(name, 10, 64)
-		if err == nil {
-			err = validate.Address(address)
-		}
-
-		if err != nil {
+		if err := cmp.Or(err, validate.Address(address)); err != nil {
 			s.reportInvalid(key, err)
 			return
 		}

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -144,9 +145,7 @@ func (l *ledger) failLocked(s *Store, err error) {
 
 	s.Err, s.isDropped = err, true
 
-	if l.finalErr == nil {
-		l.finalErr = errStoresFailed
-	}
+	l.finalErr = cmp.Or(l.finalErr, errStoresFailed)
 }
 
 // haltLocked implements [Pass.Halt] for one store.

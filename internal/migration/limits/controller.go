@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -214,7 +215,7 @@ func (c *Controller) reconcile(ctx context.Context) error {
 		}
 
 		writeErr := c.write(ctx, s, d)
-		previousErr = firstError(writeErr, s.Err)
+		previousErr = cmp.Or(writeErr, s.Err)
 	}
 }
 
@@ -238,7 +239,7 @@ func (c *Controller) read(ctx context.Context) (s *State, maySet bool) {
 
 	clusterErr := c.readCluster(ctx, now)
 	if c.snap == nil {
-		return &State{Record: merged, Now: now, Err: firstError(recordErr, clusterErr)}, false
+		return &State{Record: merged, Now: now, Err: cmp.Or(recordErr, clusterErr)}, false
 	}
 
 	etcdCtx, cancel := context.WithCancel(ctx)
@@ -253,8 +254,8 @@ func (c *Controller) read(ctx context.Context) (s *State, maySet bool) {
 	c.mergeOwnWishes(&s.Record, nil, now)
 
 	repair, repairErr := FindRepair(ctx, c.config.PD, c.snap)
-	repairErr = firstError(clusterErr, repairErr)
-	s.Err = firstError(recordErr, repairErr, s.Err)
+	repairErr = cmp.Or(clusterErr, repairErr)
+	s.Err = cmp.Or(recordErr, repairErr, s.Err)
 
 	if c.isAwaitingHeartbeats(ctx, now) {
 		s.decide(nil)
@@ -332,7 +333,7 @@ func (c *Controller) readStoresAndLimits(ctx context.Context) error {
 		return err
 	}
 
-	return firstError(err, fmt.Errorf("read the store limits: %w", limitsErr))
+	return cmp.Or(err, fmt.Errorf("read the store limits: %w", limitsErr))
 }
 
 // readSnapshot reads a snapshot. It waits only briefly if there is an older one, because a stale snapshot suffices to

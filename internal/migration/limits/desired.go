@@ -135,12 +135,7 @@ func (c Cluster) overrides(wishes []Wish) []*Override {
 
 // configuredRate returns the rate that a limit has without ebb. PD treats 0 as unlimited.
 func (c Cluster) configuredRate(k Key) float64 {
-	rate := c.LimitOf(c.Store(k.Store)).Rate(k.Type)
-	if rate == 0 {
-		return cluster.LimitUnlimited
-	}
-
-	return rate
+	return cmp.Or(c.LimitOf(c.Store(k.Store)).Rate(k.Type), cluster.LimitUnlimited)
 }
 
 // wishes returns the limits that the pauses and the processes of r request now. r must contain no dead process.

@@ -74,4 +74,7 @@
 //
 // TestProcessesAgree and TestNoLimitWithoutUndoRecord test these interleavings, and TestSequences in package simulation
 // runs several processes with kills.
+//
+// This package continues after most errors, so that a failed request does not delay a repair, and then reports the
+// first one.
 package limits

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -88,5 +89,5 @@ func (c *Controller) liftUnrecorded(ctx context.Context, snap *cluster.Snapshot)
 	liftErrs := writeConcurrently(s.inForce, func(w Written) error { return c.lift(ctx, s, w) })
 	refreshErr := c.refreshBuckets(ctx, s, s.inForce)
 
-	return firstError(firstError(liftErrs...), refreshErr)
+	return cmp.Or(cmp.Or(liftErrs...), refreshErr)
 }

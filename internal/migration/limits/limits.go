@@ -75,18 +75,6 @@ func isVersion2(snap *cluster.Snapshot) bool {
 	return snap.Schedule != nil && snap.Schedule.StoreLimitVersion == "v2"
 }
 
-// firstError returns the first error that is not nil. This package continues after most errors, so that a failed
-// request does not delay a repair, and then reports the first one.
-func firstError(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-
-	return nil
-}
-
 // FormatTime formats t in the zone of now.
 func FormatTime(t, now time.Time) string {
 	return t.In(now.Location()).Format("Mon 2006-01-02 15:04 MST")

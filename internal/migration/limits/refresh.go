@@ -79,7 +79,7 @@ func (c *Controller) rewriteConfigured(ctx context.Context, stale []Written) err
 		return c.config.PD.SetStoreLimit(ctx, w.Store, w.Type, rate)
 	})
 
-	if err := firstError(errs...); err != nil {
+	if err := cmp.Or(errs...); err != nil {
 		return fmt.Errorf("make PD apply the restored limits: %w", err)
 	}
 

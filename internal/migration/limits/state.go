@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -58,7 +59,7 @@ func Read(ctx context.Context, pd PD, keys state.Keys, snap *cluster.Snapshot) *
 	repair, err := FindRepair(ctx, pd, snap)
 
 	s := observe(ctx, pd, keys, record, snap, "")
-	s.Err = firstError(s.Err, err)
+	s.Err = cmp.Or(s.Err, err)
 	s.decide(repair)
 
 	return s

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,13 +25,13 @@ func (c *Controller) write(ctx context.Context, s *State, d difference) error {
 
 	recorded, recordErr := c.recordLimits(ctx, s, lifted, d.toSet)
 	if recordErr != nil || len(recorded) == 0 {
-		return firstError(restoreErr, recordErr)
+		return cmp.Or(restoreErr, recordErr)
 	}
 
 	applyErrs := c.applyLimits(ctx, s, recorded)
 	confirmErr := c.confirmLimits(ctx, s, recorded, applyErrs)
 
-	return firstError(restoreErr, firstError(applyErrs...), confirmErr)
+	return cmp.Or(restoreErr, cmp.Or(applyErrs...), confirmErr)
 }
 
 // restoreLimits restores the configured limits in PD. It returns the entries that are no longer needed, also after
@@ -50,7 +51,7 @@ func (c *Controller) restoreLimits(ctx context.Context, s *State, entries []Writ
 		lifted = lists.Without(lifted, func(w Written) bool { return w.Cause == Cordoned })
 	}
 
-	return lifted, firstError(firstError(liftErrs...), refreshErr)
+	return lifted, cmp.Or(cmp.Or(liftErrs...), refreshErr)
 }
 
 // recordLimits updates the wishes in the record, deletes the entries of the lifted limits, and adds the entries of the

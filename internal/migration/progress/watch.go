@@ -212,9 +212,7 @@ func (w *Watch) Update(ctx context.Context, pd change.PDClient, snap *cluster.Sn
 
 		switch {
 		case store.Gone():
-			if finishErr := s.finish(ctx, pd, snap); err == nil {
-				err = finishErr
-			}
+			err = cmp.Or(err, s.finish(ctx, pd, snap))
 		case store.State == cluster.Up:
 			s.Phase = PhaseUpAgain
 		default:

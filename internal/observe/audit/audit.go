@@ -49,10 +49,8 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 	hosts, hostsErr := state.ReadHosts(ctx, sess.State)
 	unfinished, jobs, jobsErr := jobview.Load(ctx, sess, own)
 
-	for _, err := range []error{operationsErr, undoErr, own.Err, hostsErr, jobsErr} {
-		if err != nil {
-			return nil, failure.Inconclusive.Wrap(err, "")
-		}
+	if err := cmp.Or(operationsErr, undoErr, own.Err, hostsErr, jobsErr); err != nil {
+		return nil, failure.Inconclusive.Wrap(err, "")
 	}
 
 	jobs = append(jobs, unfinished...)
