@@ -94,10 +94,7 @@ func (e *UnreachableError) lacksMajority(endpoints []string) bool {
 }
 
 func (e *UnreachableError) Error() string {
-	var failures []string
-	for _, t := range e.Tries {
-		failures = append(failures, t.Endpoint+": "+t.Err.Error())
-	}
+	failures := lists.Map(e.Tries, func(t ServerError) string { return t.Endpoint + ": " + t.Err.Error() })
 
 	return "reach PD: " + strings.Join(failures, "; ")
 }

@@ -18,6 +18,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ebb/internal/x/lists"
 )
 
 // hostConfig is the effective ssh_config of one host. docs/ssh.md lists how each option is treated.
@@ -136,12 +138,8 @@ func (c *hostConfig) expandPath(path string) string {
 }
 
 // paths returns the files of an option that can be repeated, such as IdentityFile.
-func (c *hostConfig) paths(option string) (paths []string) {
-	for _, path := range c.options[option] {
-		paths = append(paths, c.expandPath(path))
-	}
-
-	return paths
+func (c *hostConfig) paths(option string) []string {
+	return lists.Map(c.options[option], c.expandPath)
 }
 
 // pathList returns the files of an option that lists them on one line. "ssh -G" does not quote
@@ -212,14 +210,10 @@ func (m *pooledHost) resolveRoute(ctx context.Context) (*route, error) {
 }
 
 // keyFiles returns the private key files for a host, in the order in which they are tried.
-func (p *Pool) keyFiles(config *hostConfig) (files []string) {
-	for _, file := range slices.Concat(p.Identities, []string{p.ClusterKey}, config.paths("identityfile")) {
-		if file != "" && !slices.Contains(files, file) {
-			files = append(files, file)
-		}
-	}
+func (p *Pool) keyFiles(config *hostConfig) []string {
+	files := slices.Concat(p.Identities, []string{p.ClusterKey}, config.paths("identityfile"))
 
-	return files
+	return lists.Without(lists.AppendNew(nil, files...), func(file string) bool { return file == "" })
 }
 
 var variablePattern = regexp.MustCompile(`\$\{\w+\}`)

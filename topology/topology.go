@@ -246,12 +246,8 @@ func (t *Topology) SameCluster(other *Topology) bool {
 }
 
 // PDEndpoints returns the URLs of the PD members. Like tiup, it uses their manage_host.
-func (t *Topology) PDEndpoints() (urls []string) {
-	for _, pd := range t.WithRole(RolePD) {
-		urls = append(urls, t.Global.url(pd.ManageHost, pd.Port))
-	}
-
-	return urls
+func (t *Topology) PDEndpoints() []string {
+	return lists.Map(t.WithRole(RolePD), func(pd *Instance) string { return t.Global.url(pd.ManageHost, pd.Port) })
 }
 
 func (g *Global) url(host string, port int) string {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -101,13 +102,7 @@ func prose(lines []string) string {
 const maxTermIndent = 4
 
 func isTable(lines []string) bool {
-	for _, line := range lines {
-		if tableRow.MatchString(line) {
-			return true
-		}
-	}
-
-	return false
+	return slices.ContainsFunc(lines, tableRow.MatchString)
 }
 
 // table converts rows of terms and descriptions to a definition list. A long term has a line of its own.

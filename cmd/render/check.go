@@ -169,11 +169,7 @@ func Choice(o *ui.Output, c *check.Choice, size int, view change.View) {
 	}
 
 	for _, stores := range lists.Groups(shown, objection) {
-		var ids []cluster.StoreID
-		for _, s := range stores {
-			ids = append(ids, s.ID)
-		}
-
+		ids := lists.Map(stores, func(s check.RatedStore) cluster.StoreID { return s.ID })
 		head := capitalize(cluster.StoresText(ids)) + ": "
 		o.Hang(head, objection(stores[0]))
 	}

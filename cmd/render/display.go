@@ -122,11 +122,7 @@ func nodeRow(n display.Node) []ui.Cell {
 		heartbeat = heartbeat.WithStyle(ui.Red)
 	}
 
-	var labels []string
-	for _, l := range s.Labels {
-		labels = append(labels, l.Key+"="+l.Value)
-	}
-
+	labels := lists.Map(s.Labels, func(l cluster.Label) string { return l.Key + "=" + l.Value })
 	slices.Sort(labels)
 
 	ofStore := []ui.Cell{

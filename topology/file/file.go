@@ -18,6 +18,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
 	"ebb/topology"
 )
 
@@ -189,11 +190,8 @@ func clusterFiles(component string, names ...string) (paths []string, err error)
 // ClusterNames returns the clusters of tiup, sorted. There are none if tiup was never used.
 func ClusterNames() (names []string, err error) {
 	paths, err := clusterFiles("cluster", metaName)
-	for _, path := range paths {
-		names = append(names, filepath.Base(filepath.Dir(path)))
-	}
 
-	return names, err
+	return lists.Map(paths, func(path string) string { return filepath.Base(filepath.Dir(path)) }), err
 }
 
 // InventoryFiles returns the paths of all tiup files that list instances: the meta.yaml of each cluster,

@@ -8,6 +8,7 @@ import (
 	"ebb/internal/text/humanize"
 	"ebb/internal/text/prose"
 	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -198,19 +199,12 @@ func (c Command) Prose() prose.Text {
 func (c Command) format(words ...string) string {
 	words = append(words, shellword.Join(c.Args...))
 
-	var selected []string
-	for _, id := range c.Stores {
-		selected = append(selected, id.String())
-	}
-
-	selected = append(selected, c.Nodes...)
+	selected := append(lists.Map(c.Stores, cluster.StoreID.String), c.Nodes...)
 	if len(selected) > 0 {
 		words = append(words, "-N", shellword.Quote(strings.Join(selected, ",")))
 	}
 
-	for _, option := range c.Options {
-		words = append(words, option.String())
-	}
+	words = append(words, lists.Map(c.Options, Option.String)...)
 
 	return strings.Join(slices.DeleteFunc(words, func(word string) bool { return word == "" }), " ")
 }

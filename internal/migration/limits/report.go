@@ -30,18 +30,14 @@ func (s *State) OwnLimits() (all []movement.OwnLimit) {
 
 // Forecast returns a sentence for each lowered limit, for the plan of a command that reconciles the limits. leaving
 // are the stores that the command scales in.
-func (s *State) Forecast(leaving []cluster.StoreID) (sentences []string) {
+func (s *State) Forecast(leaving []cluster.StoreID) []string {
 	if s.cluster.Snapshot == nil {
 		return nil
 	}
 
 	after := s.withOfflineStores(leaving)
 
-	for _, status := range s.Statuses() {
-		sentences = append(sentences, status.String()+describeChange(status, after))
-	}
-
-	return sentences
+	return lists.Map(s.Statuses(), func(status Status) string { return status.String() + describeChange(status, after) })
 }
 
 // withOfflineStores returns the state that would result if the stores were set Offline.

@@ -167,11 +167,7 @@ func (s *StoreWatch) discardEstimates() {
 
 // Headline summarizes the migration in one line, including the cause of a stall.
 func (w *Watch) Headline() string {
-	var moves []movement.Movement
-	for _, s := range w.Leaving() {
-		moves = append(moves, s.Movement)
-	}
-
+	moves := lists.Map(w.Leaving(), func(s StoreWatch) movement.Movement { return s.Movement })
 	report := cmp.Or(w.Report, new(diagnose.Report))
 
 	return diagnose.Headline(movement.Combine(moves), report.Causes)

@@ -196,9 +196,7 @@ func (inv *Inventory) newNode(node topology.Node) Node {
 		n.Ports = []int{number}
 	}
 
-	for _, candidate := range node.Candidates {
-		n.Candidates = append(n.Candidates, candidate.ID)
-	}
+	n.Candidates = lists.Map(node.Candidates, func(s cluster.Store) cluster.StoreID { return s.ID })
 
 	switch {
 	case s != nil:

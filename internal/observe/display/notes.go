@@ -69,11 +69,7 @@ func (inv *Inventory) describeConditions() (notes []advice.Advice) {
 
 // describeProgress returns the note on the running scale-ins.
 func (inv *Inventory) describeProgress() advice.Advice {
-	var stores []cluster.StoreID
-	for _, s := range inv.Leaving.Leaving() {
-		stores = append(stores, s.ID)
-	}
-
+	stores := lists.Map(inv.Leaving.Leaving(), func(s progress.StoreWatch) cluster.StoreID { return s.ID })
 	all, unit := progress.Total(inv.Leaving), movement.Unit(len(inv.Leaving.Stores))
 
 	// The total is known only if ebb recorded the initial Region count.

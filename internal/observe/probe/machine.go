@@ -78,11 +78,9 @@ func (l *locator) find(hosts ...string) *Machines {
 		}
 	}
 
-	for _, member := range l.snap.Health {
-		if m.isThere(memberHosts(t, member.Name, member.ClientURLs)...) {
-			m.Members = append(m.Members, member)
-		}
-	}
+	m.Members = lists.Where(l.snap.Health, func(member cluster.MemberHealth) bool {
+		return m.isThere(memberHosts(t, member.Name, member.ClientURLs)...)
+	})
 
 	return m
 }

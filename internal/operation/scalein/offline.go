@@ -312,9 +312,7 @@ func checkMarkable(p *reconcile.Pass, stores reconcile.Stores) error {
 // plan runs the preflight checks on the snapshot of the session, and returns the builder of the finished plan.
 func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.Request) (*preflight.Builder, error) {
 	sess, opts := p.Session, diagnose.CollectOptions{Preflight: true, IsRoutine: !req.RemovesDeadStores}
-	for _, target := range req.Targets {
-		opts.Stores = append(opts.Stores, target.StoreID)
-	}
+	opts.Stores = lists.Map(req.Targets, func(t preflight.Target) cluster.StoreID { return t.StoreID })
 
 	ev, err := evidence.Collect(ctx, sess, withTargets(sess.Snap, opts.Stores, o.targets(sess.Snap)), opts)
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 
 	"ebb/internal/state/pdkeys"
 	"ebb/internal/text/validate"
+	"ebb/internal/x/lists"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
@@ -286,12 +287,8 @@ func (b *Backup) values(pattern string) (values [][]byte) {
 }
 
 // Stores returns the stores in the backup. Only the fields that a restore needs are set.
-func (b *Backup) Stores() (stores []cluster.Store) {
-	for _, record := range b.values("raft/s/") {
-		stores = append(stores, parseStore(record))
-	}
-
-	return stores
+func (b *Backup) Stores() []cluster.Store {
+	return lists.Map(b.values("raft/s/"), parseStore)
 }
 
 // Field numbers of metapb.Store in kvproto.

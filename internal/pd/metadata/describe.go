@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ebb/internal/x/lists"
 )
 
 // Change is a change of the metadata, or a gap in the backup, in the terms of an operator.
@@ -206,11 +208,7 @@ func formatLabels(store []byte) string {
 			continue
 		}
 
-		var parts []string
-		for _, part := range parseFields(f.text) {
-			parts = append(parts, string(part.text))
-		}
-
+		parts := lists.Map(parseFields(f.text), func(part protoField) string { return string(part.text) })
 		labels = append(labels, strings.Join(parts, "="))
 	}
 

@@ -14,6 +14,7 @@ import (
 
 	"ebb/internal/state/pdkeys"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 )
 
 // A backup file is a sequence of JSON records: a snapshot, and then the changes since the previous record.
@@ -107,12 +108,8 @@ func (s keySet) apply(keys []Key) {
 	}
 }
 
-func (s keySet) sorted() (keys []Key) {
-	for _, name := range slices.Sorted(maps.Keys(s)) {
-		keys = append(keys, s[name])
-	}
-
-	return keys
+func (s keySet) sorted() []Key {
+	return lists.Map(slices.Sorted(maps.Keys(s)), func(name string) Key { return s[name] })
 }
 
 // backupFile is the intact part of a file.

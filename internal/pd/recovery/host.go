@@ -16,6 +16,7 @@ import (
 	"ebb/internal/session"
 	"ebb/internal/text/shellword"
 	"ebb/internal/text/validate"
+	"ebb/internal/x/lists"
 	"ebb/sshexec"
 	"ebb/topology"
 )
@@ -142,10 +143,7 @@ func (r *restorer) stop(pd *topology.Instance) []argv {
 // startEmpty starts a new PD on the new port. The token keeps the old PDs out of the new cluster: one
 // that returns with its data would otherwise join, and overwrite the new data.
 func (r *restorer) startEmpty(pd *topology.Instance) []argv {
-	var members []string
-	for _, other := range r.pds {
-		members = append(members, other.Name+"="+other.PeerURL)
-	}
+	members := lists.Map(r.pds, func(other *topology.Instance) string { return other.Name + "=" + other.PeerURL })
 
 	// A PD that was added later has --join, but there is no cluster to join. The flag is written
 	// into a shell script, so its value is quoted once more.
