@@ -105,12 +105,6 @@ func exitCodeOf(err error) ExitCode {
 	return exitCodeByKind[failure.KindOf(err)]
 }
 
-// hasErrorType reports whether err's tree contains an error of type E.
-func hasErrorType[E error](err error) bool {
-	_, ok := errors.AsType[E](err)
-	return ok
-}
-
 // resultError converts a result to an error of the matching kind.
 func resultError(r finding.Result, text string, hint advice.Advice) error {
 	kind := failure.Refused

@@ -100,7 +100,7 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 // short, because the command has already waited for PD.
 func explainUnreachablePD(ctx context.Context, env *Env, err error) error {
 	sess := env.lastSession.Load()
-	if sess == nil || hasErrorType[*pdclient.GatewayOffError](err) {
+	if sess == nil || pdclient.IsGatewayOff(err) {
 		return err
 	}
 

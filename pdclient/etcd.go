@@ -170,6 +170,9 @@ type GatewayOffError struct {
 	Endpoint string
 }
 
+// IsGatewayOff reports whether err means that a member does not serve its keys.
+func IsGatewayOff(err error) bool { return errors.As(err, new(*GatewayOffError)) }
+
 func (e *GatewayOffError) Error() string {
 	return fmt.Sprintf("read etcd of %s: its JSON gateway is disabled", e.Endpoint)
 }

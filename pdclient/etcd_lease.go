@@ -46,7 +46,6 @@ func (e *Etcd) ProbeWrite(ctx context.Context) (cluster.Ternary, error) {
 
 	for range attempts {
 		err := <-results
-		_, isGatewayOff := errors.AsType[*GatewayOffError](err)
 		_, isRejected := errors.AsType[*StatusError](err)
 
 		switch {
@@ -54,7 +53,7 @@ func (e *Etcd) ProbeWrite(ctx context.Context) (cluster.Ternary, error) {
 			return cluster.Yes, nil
 		case errors.Is(err, ErrNoSpace):
 			return cluster.No, err
-		case isGatewayOff, errors.Is(err, ErrOtherCluster), errors.Is(err, syscall.ECONNREFUSED):
+		case IsGatewayOff(err), errors.Is(err, ErrOtherCluster), errors.Is(err, syscall.ECONNREFUSED):
 			return cluster.Inconclusive, err
 		case isRejected:
 			rejection = err

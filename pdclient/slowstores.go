@@ -40,7 +40,7 @@ func (c *Client) SlowEviction(ctx context.Context) (eviction cluster.SlowEvictio
 
 		eviction.Stores = slices.Concat(eviction.Stores, config.ByScore, config.ByTrend)
 	})
-	if _, isOff := errors.AsType[*GatewayOffError](err); isOff {
+	if IsGatewayOff(err) {
 		return c.readSlowSchedulerStatus(ctx)
 	}
 

@@ -27,6 +27,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/sync/semaphore"
 
+	"ebb/internal/text/humanize"
 	"ebb/internal/text/validate"
 )
 
@@ -195,13 +196,7 @@ func (p *Pool) Close() (notes []string) {
 	}
 
 	if p.saved > 0 {
-		hosts := "hosts"
-		if p.saved == 1 {
-			hosts = "host"
-		}
-
-		notes = append(notes,
-			fmt.Sprintf("first login to %d %s: ebb added the host keys to known_hosts", p.saved, hosts))
+		notes = append(notes, "first login to "+humanize.Plural(p.saved, "host")+": ebb added the host keys to known_hosts")
 	}
 
 	if p.slowSudo != nil {

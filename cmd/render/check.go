@@ -91,7 +91,7 @@ func printNext(o *ui.Output, stores []change.PlannedStore, cancellations job.Pro
 		return
 	}
 
-	command := advice.ScaleIn.On(view.ClusterArgs, storeIDs(stores)...).With(advice.Override(cancellations.IDs()...))
+	command := advice.ScaleIn.On(view.ClusterArgs, change.IDsOf(stores)...).With(advice.Override(cancellations.IDs()...))
 	if view.ClusterArgs.IsKube {
 		o.Hangf("", "Next: reduce the replicas to remove the last pod; or, to replace the store of a pod that stays: %v", command)
 		return

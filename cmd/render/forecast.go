@@ -23,7 +23,7 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 	printForecast(o, plan.Stores, plan.Forecast, plan.Findings, plan.View,
 		advice.Text("until the "+are+" Tombstone:"),
-		advice.CancelOffline.On(plan.View.ClusterArgs, storeIDs(plan.Stores)...).Advice())
+		advice.CancelOffline.On(plan.View.ClusterArgs, plan.StoreIDs()...).Advice())
 
 	var text string
 	if slices.ContainsFunc(pending, isOfflineStep) {

@@ -131,10 +131,6 @@ func formatPlannedStores(stores []change.PlannedStore) string {
 	return fmt.Sprintf("store %d (%s, %s)", s.ID, s.Address, kind)
 }
 
-func storeIDs(stores []change.PlannedStore) []cluster.StoreID {
-	return lists.Map(stores, func(s change.PlannedStore) cluster.StoreID { return s.ID })
-}
-
 // trimStoreName removes the store's name from the start of a sentence, for output that has already named
 // the store. Any other sentence is returned unchanged.
 func trimStoreName(sentence string, s *change.PlannedStore) string {

@@ -73,7 +73,7 @@ func KindOf(err error) Kind {
 		return classified.kind
 	case isPartial:
 		return Partial
-	case isAny(err, topology.ErrNode, pdclient.ErrTLSFile):
+	case IsAny(err, topology.ErrNode, pdclient.ErrTLSFile):
 		return InvalidInput
 	case isRefused && !refused.IsInconclusive(), is[*change.ClusterChangedError](err), errors.Is(err, file.ErrChanged):
 		return Refused
@@ -85,19 +85,19 @@ func KindOf(err error) Kind {
 		return Interrupted
 	case errors.Is(err, pdclient.ErrOutcomeUnknown):
 		return Partial
-	case isAny(err, file.ErrLocked, file.ErrScaleOut),
+	case IsAny(err, file.ErrLocked, file.ErrScaleOut),
 		is[*state.LockedError](err), is[*pdclient.MaintenanceBusyError](err):
 		return Locked
-	case isAny(err, pdclient.ErrUnreachable, pdclient.ErrNoLeader, pdclient.ErrNoSpace, context.DeadlineExceeded),
-		is[*pdclient.GatewayOffError](err):
+	case IsAny(err, pdclient.ErrUnreachable, pdclient.ErrNoLeader, pdclient.ErrNoSpace, context.DeadlineExceeded),
+		pdclient.IsGatewayOff(err):
 		return Unreachable
 	}
 
 	return Failed
 }
 
-// isAny reports whether err matches one of the targets.
-func isAny(err error, targets ...error) bool {
+// IsAny reports whether err matches one of the targets.
+func IsAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 

@@ -45,7 +45,7 @@ func probePort(ctx context.Context, dial dialFunc, address string, timeout time.
 		return host.PortOpen
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return host.PortClosed
-	case ctx.Err() != nil, hasError[*net.DNSError](err): // it was not asked
+	case ctx.Err() != nil, errors.As(err, new(*net.DNSError)): // it was not asked
 		return host.PortUnknown
 	case errors.Is(err, syscall.EHOSTUNREACH), os.IsTimeout(err), dialing.Err() != nil:
 		return host.PortSilent

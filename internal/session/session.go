@@ -476,9 +476,3 @@ func (c *Conn) CertificateFlags() string { return certificateFlags(c.TLS) }
 func (c *Conn) PDCtlCommand(url string) string {
 	return shellword.Join("pd-ctl", "-u", url) + certificateFlags(c.TLS)
 }
-
-// hasError reports whether err contains an error of type E.
-func hasError[E error](err error) bool {
-	_, ok := errors.AsType[E](err)
-	return ok
-}

@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -259,7 +260,7 @@ func (c *Conn) RetryOnRegionGap(ctx context.Context, read func() error) error {
 		wg.Wait()
 
 		err = cmp.Or(gap, err)
-		if !hasError[*pdclient.RegionGapError](err) || c.Env.Now().Sub(start) >= regionGapTimeout {
+		if !errors.As(err, new(*pdclient.RegionGapError)) || c.Env.Now().Sub(start) >= regionGapTimeout {
 			return err
 		}
 

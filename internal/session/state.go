@@ -89,7 +89,7 @@ func (k *StateStorage) isLocal() bool { return k.gatewayErr.Load() != nil }
 // fallBack switches to the local file if err indicates that PD does not serve its keys. It reports whether
 // the file is in use.
 func (k *StateStorage) fallBack(err error) bool {
-	if hasError[*pdclient.GatewayOffError](err) {
+	if pdclient.IsGatewayOff(err) {
 		k.gatewayErr.Store(&err)
 	}
 

@@ -257,7 +257,7 @@ func (o *Operation) Validate(id string) error {
 	}
 
 	for _, store := range o.Stores {
-		if err := validateAddresses(store.Address); err != nil {
+		if err := ValidateAddresses(store.Address); err != nil {
 			return err
 		}
 	}

@@ -80,7 +80,7 @@ func (d *Disk) Validate(id string) error {
 		}
 	}
 
-	return validateAddresses(d.Address)
+	return ValidateAddresses(d.Address)
 }
 
 // ReadDisks reads all Disk records.

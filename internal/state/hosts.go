@@ -125,7 +125,7 @@ func (h *RemovedHost) Validate(id string) error {
 		return ErrKeyMismatch
 	}
 
-	if err := validateAddresses(append([]string{h.Address, h.Node}, h.Addresses...)...); err != nil {
+	if err := ValidateAddresses(append([]string{h.Address, h.Node}, h.Addresses...)...); err != nil {
 		return err
 	}
 

@@ -20,11 +20,11 @@ func (t *StaleTarget) Validate(id string) error {
 		return ErrKeyMismatch
 	}
 
-	if validateAddresses(t.Address) == nil {
+	if ValidateAddresses(t.Address) == nil {
 		return nil
 	}
 
-	return validateAddresses(topology.JoinHostPort(t.Address, 1))
+	return ValidateAddresses(topology.JoinHostPort(t.Address, 1))
 }
 
 // ReadStaleTargets returns the addresses of all StaleTarget records. After an error, it also returns those

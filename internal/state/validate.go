@@ -35,9 +35,9 @@ type InvalidKeyReporter interface {
 // neither replace nor delete such a value.
 var ErrKeyMismatch = errors.New("the value belongs to another key")
 
-// validateAddresses checks the addresses that are not empty. A store has no address if the one
+// ValidateAddresses checks the addresses that are not empty. A store has no address if the one
 // in PD is invalid.
-func validateAddresses(addresses ...string) error {
+func ValidateAddresses(addresses ...string) error {
 	for _, address := range addresses {
 		if address == "" {
 			continue

@@ -100,9 +100,7 @@ func ReplaceTiFlash(clusterArgs ClusterArgs, stores ...cluster.StoreID) Advice {
 // removes stores, the advice begins with the read-only command that runs those checks.
 func CheckFirst(c Command) Advice {
 	switch {
-	case !c.IsDisruptive():
-		return c.Advice()
-	case !c.IsAvailable():
+	case !c.IsDisruptive(), !c.IsAvailable():
 		return c.Advice()
 	case c.Action != ScaleIn:
 		a := New("%v, then the same without %v", c.With(DryRun), DryRun)

@@ -228,8 +228,7 @@ func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *colle
 // store that is still running is treated as an ordinary Offline store, because it still votes and PD
 // drains it.
 func (c *collector) simulateScaleIn(leaving []cluster.StoreID) *cluster.Snapshot {
-	snap := *c.Snapshot
-	snap.Stores = slices.Clone(snap.Stores)
+	snap := c.WithStores(slices.Clone(c.Stores))
 
 	for id, s := range cluster.IndexStores(snap.Stores) {
 		if isUp(s) && slices.Contains(leaving, id) {
@@ -239,7 +238,7 @@ func (c *collector) simulateScaleIn(leaving []cluster.StoreID) *cluster.Snapshot
 		s.PhysicallyDestroyed = s.PhysicallyDestroyed && c.lacksHeartbeats(s)
 	}
 
-	return &snap
+	return snap
 }
 
 // newModel returns the placement model for scaling in the given stores now.

@@ -281,15 +281,5 @@ func (s *StoreSpec) validate() error {
 }
 
 func (s *StoreSpec) validateAddresses() error {
-	for _, address := range []string{s.Node, s.Address, s.Host} {
-		if address == "" {
-			continue
-		}
-
-		if err := validate.Address(address); err != nil {
-			return err
-		}
-	}
-
-	return nil
+	return state.ValidateAddresses(s.Node, s.Address, s.Host)
 }

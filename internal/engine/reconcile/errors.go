@@ -140,7 +140,7 @@ func (rep *report) explain(err error, readRecords func() records) error {
 
 // needsSummary reports whether the error of an operation should list the progress of each store.
 func (rep *report) needsSummary(err error) bool {
-	if isAnyOf(err, errDeadline, errTimeout, errStoresFailed) {
+	if failure.IsAny(err, errDeadline, errTimeout, errStoresFailed) {
 		return true
 	}
 
@@ -155,17 +155,13 @@ func (rep *report) needsSummary(err error) bool {
 	return rep.op.Unattended || isUneven
 }
 
-func isAnyOf(err error, targets ...error) bool {
-	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
-}
-
 // headlineOf returns the first line of a summary. That is the number of finished stores, unless err has a reason
 // that the operator has not seen yet.
 func (rep *report) headlineOf(err error) error {
 	_, isRefused := errors.AsType[*change.RefusedError](err)
 	_, isPartial := errors.AsType[*change.PartialError](err)
 	wasShownInPlan := isRefused && !isPartial
-	isGeneric := isAnyOf(err, errDeadline, errStoresFailed, failure.ErrDeclined, context.Canceled)
+	isGeneric := failure.IsAny(err, errDeadline, errStoresFailed, failure.ErrDeclined, context.Canceled)
 
 	if !wasShownInPlan && !isGeneric {
 		return err

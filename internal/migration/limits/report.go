@@ -42,8 +42,7 @@ func (s *State) Forecast(leaving []cluster.StoreID) []string {
 
 // withOfflineStores returns the state that would result if the stores were set Offline.
 func (s *State) withOfflineStores(ids []cluster.StoreID) *State {
-	snap := *s.cluster.Snapshot
-	snap.Stores = slices.Clone(snap.Stores)
+	snap := s.cluster.WithStores(slices.Clone(s.cluster.Stores))
 
 	for _, id := range ids {
 		if store := snap.Store(id); !store.Gone() {
@@ -52,7 +51,7 @@ func (s *State) withOfflineStores(ids []cluster.StoreID) *State {
 	}
 
 	after := *s
-	after.cluster.Snapshot = &snap
+	after.cluster.Snapshot = snap
 	after.decide(s.cluster.Repair)
 
 	return &after

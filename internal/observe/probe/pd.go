@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -81,13 +80,12 @@ func ListPDMembers(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, 
 	silent, ok := errors.AsType[*pdclient.UnreachableError](err)
 
 	// To restart a PD would not help that speaks another scheme, or does not serve its keys.
-	if !ok || silent.WrongScheme() || isGatewayOff(err) {
+	if !ok || silent.WrongScheme() || pdclient.IsGatewayOff(err) {
 		return members, err
 	}
 
 	for _, try := range silent.Tries {
-		_, address, _ := strings.Cut(try.Endpoint, "://")
-		members = append(members, cluster.Member{Name: address, ClientURLs: []string{try.Endpoint}})
+		members = append(members, cluster.Member{Name: addressOf(try.Endpoint), ClientURLs: []string{try.Endpoint}})
 	}
 
 	return members, err
@@ -127,7 +125,7 @@ func testMember(ctx context.Context, pd *pdclient.Client, name string, urls []st
 	switch {
 	case canWrite == cluster.Yes:
 		p.State, p.Write = pdhealth.Up, elapsed
-	case isGatewayOff(err):
+	case pdclient.IsGatewayOff(err):
 	case statusErr != nil:
 		p.State, err = pdhealth.Unreachable, statusErr
 	case canWrite == cluster.No:
@@ -148,7 +146,7 @@ func isTimeout(err error) bool {
 // nodeAddress returns the "host:port" of an endpoint. It replaces a manage_host, because tiup accepts only the
 // ID of a node. t can be nil.
 func nodeAddress(t *topology.Topology, endpoint string) string {
-	_, address, _ := strings.Cut(endpoint, "://")
+	address := addressOf(endpoint)
 
 	for _, pd := range cmp.Or(t, new(topology.Topology)).WithRole(topology.RolePD) {
 		if address == topology.JoinHostPort(pd.ManageHost, pd.Port) {
@@ -201,10 +199,4 @@ func PDMember(ctx context.Context, sess *session.Session, m cluster.Member) pdhe
 	}
 
 	return p
-}
-
-// isGatewayOff reports whether err means that a member does not serve its keys, so that ebb cannot test it.
-func isGatewayOff(err error) bool {
-	_, ok := errors.AsType[*pdclient.GatewayOffError](err)
-	return ok
 }

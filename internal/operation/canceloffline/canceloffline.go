@@ -163,10 +163,10 @@ func (c *canceller) unstoredError(r *reconcile.Reconciler) error {
 	err := fmt.Errorf("the cancellation was not stored, so %s may still scale in and delete %s: %w",
 		cmp.Or(strings.Join(ids, " and "), "a job that ebb cannot see"), stores, c.unstored)
 
-	switch _, isGatewayOff := errors.AsType[*pdclient.GatewayOffError](err); {
+	switch {
 	case r.Session().State.LocalReason() == nil:
 		err = failure.WithHint(err, "stop the process that runs the job, or run the same command again when PD works")
-	case isGatewayOff:
+	case pdclient.IsGatewayOff(err):
 		err = failure.WithHint(err, "run the same command as the user and on the machine that started the scale-in")
 	default:
 		err = failure.AddHint(err, "stop the process that runs the job, or run the same command again when the local state file is repaired")

@@ -356,16 +356,12 @@ func (m *Monitor) Unblock() reconcile.Task {
 
 			return stores.In(job.Offline)
 		},
-		Run: func(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
 			plan := m.remediation
 			m.remediation = nil // if it fails, the next diagnosis finds it again
 
-			if err := p.Apply(ctx, &reconcile.Change{Plan: plan}); err != nil {
-				return reconcile.Retry(err)
-			}
-
-			return reconcile.Done()
-		},
+			return p.Apply(ctx, &reconcile.Change{Plan: plan})
+		}),
 	}
 }
 

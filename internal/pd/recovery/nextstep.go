@@ -22,7 +22,7 @@ func (r *restorer) findNextStep(ctx context.Context) (int, error) {
 		return r.findStepForNewPDs(ctx, pd, tenant)
 	}
 
-	if len(r.sess.Options.PDEndpoints) > 0 || len(r.pds) == 0 || isGatewayOff(err) {
+	if len(r.sess.Options.PDEndpoints) > 0 || len(r.pds) == 0 || pdclient.IsGatewayOff(err) {
 		return 0, err
 	}
 
@@ -32,7 +32,7 @@ func (r *restorer) findNextStep(ctx context.Context) (int, error) {
 	case ctx.Err() != nil:
 		return 0, ctx.Err()
 
-	case isGatewayOff(err):
+	case pdclient.IsGatewayOff(err):
 		return 0, err
 
 	case tenant.ID == r.restore.ClusterID:

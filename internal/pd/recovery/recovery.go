@@ -59,10 +59,5 @@ func poll(
 
 // isPermanent reports whether a retry would fail in the same way.
 func isPermanent(err error) bool {
-	return errors.Is(err, pdclient.ErrOtherCluster) || isGatewayOff(err) || errors.Is(err, errNotDropped)
-}
-
-func isGatewayOff(err error) bool {
-	_, ok := errors.AsType[*pdclient.GatewayOffError](err)
-	return ok
+	return errors.Is(err, pdclient.ErrOtherCluster) || pdclient.IsGatewayOff(err) || errors.Is(err, errNotDropped)
 }

@@ -25,23 +25,17 @@ type Builder struct {
 // NewBuilder starts a plan for the targets of req. The plan calls [Builder.Revalidate] before its first step.
 func NewBuilder(operation string, snap *cluster.Snapshot, req *Request) *Builder {
 	p := &Builder{
-		Plan: &change.Plan{
-			SchemaVersion: cluster.SchemaVersion,
-			Command:       operation,
-			PDVersion:     snap.PDVersion,
-			ReadAt:        snap.ReadAt,
-			Topology:      req.Topology,
-			View:          change.View{ClusterArgs: req.ClusterArgs},
-		},
+		Plan:     change.NewPlan(operation, snap),
 		Request:  req,
 		Snap:     snap,
 		IsTarget: make(map[cluster.StoreID]bool),
 	}
+	p.Plan.Topology, p.Plan.View.ClusterArgs = req.Topology, req.ClusterArgs
 
 	p.Plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return nil, p.Revalidate(ctx) }
 
 	if m := snap.Members; m != nil {
-		p.Plan.ClusterID, p.Plan.PDLeader = m.ClusterID, m.Leader.Name
+		p.Plan.PDLeader = m.Leader.Name
 	}
 
 	for _, t := range req.Targets {

@@ -9,7 +9,6 @@ import (
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
-	"ebb/internal/x/lists"
 	"ebb/operators"
 	"ebb/pdclient/cluster"
 )
@@ -106,6 +105,5 @@ func (p *Builder) AddOfflineMark(offline bool) {
 
 // Command returns the command that runs an action on all stores of the plan.
 func (p *Builder) Command(action advice.Action) advice.Command {
-	ids := lists.Map(p.Plan.Stores, func(s change.PlannedStore) cluster.StoreID { return s.ID })
-	return action.On(p.Request.ClusterArgs, ids...)
+	return action.On(p.Request.ClusterArgs, p.Plan.StoreIDs()...)
 }
