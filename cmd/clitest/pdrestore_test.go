@@ -90,7 +90,7 @@ func pdNumber(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
 // backup writes a backup of the given age and returns its marker. The keys in lacks are omitted.
 func (c *lostPDs) backup(dir string, ago time.Duration, lacks ...string) (mark string) {
-	b := &metadata.Backup{Format: 1, ClusterID: c.id, Time: c.now.Add(-ago)}
+	b := &metadata.Backup{ClusterID: c.id, Time: c.now.Add(-ago)}
 	b.Keys = []metadata.Key{{Key: []byte(pdkeys.ClusterIDKey), Value: pdNumber(c.id)}}
 
 	for key, value := range map[string][]byte{

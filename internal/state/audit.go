@@ -63,11 +63,6 @@ func NewOperation(h Holder, stores []StoreRef) *Operation {
 	}
 }
 
-// AddStores adds the stores that the operation does not list yet.
-func (o *Operation) AddStores(stores []StoreRef) {
-	o.Stores = lists.AppendNew(o.Stores, stores...)
-}
-
 // isSameCommand reports whether the same user has requested the same change in both operations. A later run of a job
 // omits the stores that have finished.
 func (o *Operation) isSameCommand(other Operation) bool {

@@ -52,7 +52,6 @@ func startNewPD(t *testing.T) *newPD {
 	number := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 	for i := range p.backups {
 		b := metadata.Backup{
-			Format:    1,
 			ClusterID: lostCluster,
 			Time:      time.Now(),
 			Revision:  1,

@@ -72,9 +72,8 @@ func (ev *Evidence) buildTracks() (map[cluster.StoreID]movement.Track, movement.
 }
 
 func (ev *Evidence) buildTrack(id cluster.StoreID, regions int) movement.Track {
-	records := movement.Records{ReadAt: ev.ReadAt, Running: ev.Running, Finished: ev.Records, Past: ev.Past[id]}
-	if ev.Forecast != nil {
-		records.TargetStores = ev.Forecast.TargetStores
+	records := movement.Records{
+		ReadAt: ev.ReadAt, Running: ev.Running, Finished: ev.Records, TargetStores: ev.Forecast.TargetStores, Past: ev.Past[id],
 	}
 
 	return records.BuildTrack(id, regions)

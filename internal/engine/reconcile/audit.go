@@ -41,7 +41,7 @@ func (a *auditEntry) begin(ctx context.Context, name, target string, stores Stor
 	refs := lists.Map(stores, func(s Store) state.StoreRef { return state.StoreRef{ID: s.ID, Address: s.Node.Address()} })
 
 	if a.operation != nil {
-		a.operation.AddStores(refs)
+		a.operation.Stores = lists.AppendNew(a.operation.Stores, refs...)
 		return nil
 	}
 

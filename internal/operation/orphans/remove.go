@@ -18,6 +18,7 @@ import (
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
 	"ebb/operators"
+	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
 
@@ -126,7 +127,7 @@ func (s *Survey) planRemoval(includeWait bool) Plan {
 	plan.Concurrency = concurrentRemovals
 	plan.View.Activity = "removing the orphan peers"
 
-	rm := &remover{survey: s, mu: semaphore.NewWeighted(1)}
+	rm := &remover{Client: s.sess.PD, survey: s, mu: semaphore.NewWeighted(1)}
 
 	for _, o := range s.Report.Orphans {
 		if o.Verdict == operators.Safe || o.Verdict == operators.Wait && includeWait {
@@ -157,6 +158,8 @@ func (s *Survey) describeConsequences() string {
 
 // remover implements operators.Remover. It is safe for concurrent use.
 type remover struct {
+	*pdclient.Client
+
 	// mu guards the times, and the snapshot and the evaluator of the survey. It is held during requests,
 	// and a wait for a sync.Mutex would stop the clock of testing/synctest.
 	mu     *semaphore.Weighted
@@ -197,18 +200,6 @@ func (r *remover) Latest(ctx context.Context) (operators.Evaluator, error) {
 	s.sess, r.readAt = sess, started
 
 	return s.evaluator, nil
-}
-
-func (r *remover) Operators(ctx context.Context) ([]cluster.Operator, error) {
-	return r.survey.sess.PD.Operators(ctx)
-}
-
-func (r *remover) Region(ctx context.Context, id cluster.RegionID) (cluster.Region, bool, error) {
-	return r.survey.sess.PD.Region(ctx, id)
-}
-
-func (r *remover) AddRemovePeer(ctx context.Context, id cluster.RegionID, store cluster.StoreID) error {
-	return r.survey.sess.PD.AddRemovePeer(ctx, id, store)
 }
 
 func (r *remover) Sleep(ctx context.Context, d time.Duration) error {

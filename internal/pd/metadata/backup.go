@@ -32,7 +32,6 @@ const format = 1
 
 // Backup is the contents of PD's etcd at one revision.
 type Backup struct {
-	Format    int
 	ClusterID uint64
 	Time      time.Time // on PD's clock
 	Revision  int64     // of etcd
@@ -67,7 +66,7 @@ func Take(ctx context.Context, pd *pdclient.Client, now func() time.Time) (*Back
 
 // newSnapshot returns the keys as a backup. Unless id is 0, they must be of that cluster.
 func newSnapshot(id uint64, found []pdclient.KV, revision int64, at time.Time, lead time.Duration) (*Backup, error) {
-	b := &Backup{Format: format, Time: at, Revision: revision, ClockLead: max(lead, 0)}
+	b := &Backup{Time: at, Revision: revision, ClockLead: max(lead, 0)}
 
 	for _, kv := range found {
 		if !isRegionKey(string(kv.Key)) {
@@ -143,7 +142,7 @@ func (b *Backup) Write(dir string) (path string, err error) {
 
 // writeFile writes the backup as the first record of a file. gap is the gap before it, or nil.
 func (b *Backup) writeFile(path string, gap *Gap) error {
-	snapshot := record{Format: b.Format, ClusterID: b.ClusterID, Time: b.Time, Revision: b.Revision, Gap: gap, Keys: b.Keys}
+	snapshot := record{Format: format, ClusterID: b.ClusterID, Time: b.Time, Revision: b.Revision, Gap: gap, Keys: b.Keys}
 	snapshot.ClockLead = b.ClockLead
 
 	member, err := snapshot.encode()

@@ -132,7 +132,7 @@ func (f *backupFile) end() time.Time { return f.records[len(f.records)-1].Time }
 
 // replay returns the state at a moment, or the last state if until is zero.
 func (f *backupFile) replay(until time.Time) *Backup {
-	b, keys := &Backup{Format: format, ClusterID: f.records[0].ClusterID}, make(keySet)
+	b, keys := &Backup{ClusterID: f.records[0].ClusterID}, make(keySet)
 	b.ClockLead = f.records[0].ClockLead
 
 	for _, r := range f.records {

@@ -31,7 +31,7 @@ func backupOf(more keys) *Backup {
 	}
 	maps.Copy(all, more)
 
-	b := &Backup{Format: format, ClusterID: 7, Time: startTime}
+	b := &Backup{ClusterID: 7, Time: startTime}
 	for key, value := range all {
 		b.Keys = append(b.Keys, Key{Key: []byte(key), Value: []byte(value), Leased: value == "leased"})
 	}

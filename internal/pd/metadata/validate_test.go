@@ -25,7 +25,7 @@ func backupWith(key, value string) *Backup {
 	}
 	keys[key] = value
 
-	b := &Backup{Format: format, ClusterID: 7, Time: time.Unix(1e9, 0)}
+	b := &Backup{ClusterID: 7, Time: time.Unix(1e9, 0)}
 	for key, value := range keys {
 		b.Keys = append(b.Keys, Key{Key: []byte(key), Value: []byte(value)})
 	}

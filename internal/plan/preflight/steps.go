@@ -29,7 +29,7 @@ func (p *Builder) AddRemediation(futile []movement.FutileOperators, moves []move
 			Text:    "move " + object + "; PD will then continue automatically",
 			Object:  object,
 			Do: func(ctx context.Context) (string, error) {
-				return "", operators.PeerMove{Region: m.Region, From: m.From, To: m.To}.Create(ctx, p.Request.PD)
+				return "", p.Request.PD.MoveRegion(ctx, m.Region, m.From, m.To)
 			},
 		})
 	}
