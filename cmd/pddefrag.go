@@ -60,7 +60,6 @@ command can run from a timer. The thresholds do not apply from 80% of the quota.
 					MinSize:          int64(opts.minSizeMiB) << 20,
 					Compact:          opts.compact,
 					Risks:            opts.risks,
-					PDTimeout:        opts.PDTimeout,
 					ShowResult:       opts.reporter.showDefragResult,
 				})
 			})

@@ -83,14 +83,13 @@ func (o *pdRestoreOptions) restore(ctx context.Context, env *Env, args []string)
 	}
 
 	err = recovery.Restore(ctx, sess, o.reporter, recovery.RestoreOptions{
-		File:        o.file,
-		Dir:         o.dir,
-		Until:       o.until,
-		Verbose:     o.verbose,
-		PortOffset:  o.portOffset,
-		Risks:       o.risks,
-		DryRun:      o.dryRun,
-		AuditResult: ExitDone.String(),
+		File:       o.file,
+		Dir:        o.dir,
+		Until:      o.until,
+		Verbose:    o.verbose,
+		PortOffset: o.portOffset,
+		Risks:      o.risks,
+		DryRun:     o.dryRun,
 
 		ShowManualSteps: o.reporter.showManualSteps,
 	})

@@ -38,8 +38,6 @@ type Options struct {
 	Compact bool
 	// Risks are the names of the accepted risks.
 	Risks []string
-	// PDTimeout is the timeout of a request to PD. A wait for a member or a leader can take twice as long.
-	PDTimeout time.Duration
 	// ShowResult shows the sizes after the last step. It must be set.
 	ShowResult func(Result)
 }
@@ -83,10 +81,6 @@ type defragmenter struct {
 // Run compacts etcd if the space is needed, defragments the members, clears the NOSPACE alarm, and verifies
 // that PD has a leader and can write. It changes nothing if no member reaches the thresholds.
 func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
-	if opts.PDTimeout <= 0 {
-		opts.PDTimeout = session.DefaultPDTimeout
-	}
-
 	d := &defragmenter{opts: opts, sess: r.Session()}
 
 	if err := d.discover(ctx); err != nil {

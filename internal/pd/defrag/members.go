@@ -72,7 +72,9 @@ func (ms members) largest() Member {
 	return slices.MaxFunc(ms.healthy(), func(a, b Member) int { return cmp.Compare(a.Size, b.Size) })
 }
 
-func (d *defragmenter) probeTimeout() time.Duration { return min(d.opts.PDTimeout, maxProbeTime) }
+func (d *defragmenter) probeTimeout() time.Duration {
+	return min(d.sess.Options.PDTimeout, maxProbeTime)
+}
 
 // discover finds the members, and reads their quotas and their state.
 func (d *defragmenter) discover(ctx context.Context) (err error) {
@@ -210,7 +212,7 @@ func (d *defragmenter) await(ctx context.Context, timeout time.Duration, check f
 }
 
 // settleTimeout bounds the wait for an election, or for a member to catch up.
-func (d *defragmenter) settleTimeout() time.Duration { return 2 * d.opts.PDTimeout }
+func (d *defragmenter) settleTimeout() time.Duration { return 2 * d.sess.Options.PDTimeout }
 
 // checkHealthy returns an error if the member is not healthy.
 func checkHealthy(m Member) error {

@@ -40,7 +40,7 @@ func (d *defragmenter) compactOldest(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	err := d.await(ctx, min(freePagesDelay, d.opts.PDTimeout), func(state members) error {
+	err := d.await(ctx, min(freePagesDelay, d.sess.Options.PDTimeout), func(state members) error {
 		if state.needsSpace() {
 			return errSpaceNeeded
 		}

@@ -50,8 +50,6 @@ type RestoreOptions struct {
 	DryRun bool
 	// ShowManualSteps shows the steps that the operator has to run. It must be set.
 	ShowManualSteps func(ManualSteps)
-	// AuditResult is the result that the audit log records once the backup is written.
-	AuditResult string
 }
 
 // restorer is the state of one call of [Restore].
@@ -466,5 +464,5 @@ func (r *restorer) writeBackup(ctx context.Context) (note string, err error) {
 	// The audit log is stored in PD, so the restore can only be recorded now.
 	operation := state.NewOperation(state.NewHolder(opRestore, r.env.Actor, r.env.PID, pd.Now()), nil)
 
-	return "", operation.End(ctx, pd.KeysOf(r.restore.ClusterID), pd.Now(), r.opts.AuditResult, nil)
+	return "", operation.End(ctx, pd.KeysOf(r.restore.ClusterID), pd.Now(), state.Done, nil)
 }
