@@ -28,7 +28,7 @@ for unit; do
   echo "unit $unit"
   said=$(ctl show --property=LoadState,ActiveState,UnitFileState,FragmentPath,ExecStart,MainPID,StateChangeTimestamp,NRestarts,Result -- "$unit") || exit
   say "$said"
-  say "$(sed -n 's/^ExecStart=/Fenced=/p' "$units/$unit.ebb-fenced" 2>/dev/null)"
+  [ ! -e "$units/$unit.ebb-fenced" ] || say "$(sed -n 's/^ExecStart=/Fenced=/p' "$units/$unit.ebb-fenced" 2>/dev/null)"
   [ -n "$main" ] || main_unit=$unit main=$(say "$said" | sed -n 's/^MainPID=//p')
 done
 
@@ -107,6 +107,7 @@ case $main_unit in tiflash*) servers="$servers $(find_tiflash)" ;; esac
   done | cut -d / -f 3
   printf '%s\n' $exiting $servers
 } | sort -u | while read -r pid; do
+  [ "$pid" != $$ ] && [ -e "/proc/$pid" ] || continue
   args=
   for thread in "/proc/$pid" "/proc/$pid"/task/*; do
     args=$(tr '\000' '\n' 2>/dev/null <"$thread/cmdline")
@@ -182,7 +183,7 @@ fi
 # TiFlash's configuration.
 started() {
   sed -n "s/.*--$1[= ]*\"\{0,1\}\([^\" ]*\).*/\1/p" "$deploy"/scripts/run_*.sh
-  sed -n "s/^ *$2 *= *\"\(.*\)\".*/\1/p" "$deploy/conf/tiflash.toml"
+  [ ! -e "$deploy/conf/tiflash.toml" ] || sed -n "s/^ *$2 *= *\"\(.*\)\".*/\1/p" "$deploy/conf/tiflash.toml"
 }
 
 # Prints the last lines of the log $2 that match $3, after the word $1.
