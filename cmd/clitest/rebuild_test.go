@@ -31,7 +31,16 @@ type rebuild struct {
 	newFiles []string
 }
 
+// newRebuild returns a rebuild of a store with few subdirectories, because each one costs every inspection a dozen processes.
 func newRebuild(t *testing.T) *rebuild {
+	r := newRebuildWithAllFiles(t)
+	r.host.shell(`cd $data; rm -r import snap tablets raft-engine db/archive db/titandb
+rm -r $deploy/bin.old.* $deploy/tls ` + finishExporters + ` /tidb-data/monitor-9100`)
+
+	return r
+}
+
+func newRebuildWithAllFiles(t *testing.T) *rebuild {
 	t.Parallel()
 
 	return damageStore(newRemoval(t, t.TempDir()))
@@ -221,7 +230,7 @@ func (r *rebuild) startCopying(flags string) string {
 var printedOverride = regexp.MustCompile(` --override=\w+`)
 
 func TestRebuildFollowsDiagnosis(t *testing.T) {
-	r := newRebuild(t)
+	r := newRebuildWithAllFiles(t)
 	r.run("diagnose", false, "-N 4 --rebuild --dry-run")
 	output := r.complete(rebuildCommand)
 
@@ -298,7 +307,7 @@ func TestRebuildContinuesAfterInterruption(t *testing.T) {
 }
 
 func TestRebuildContinuesPartialMove(t *testing.T) {
-	r := newRebuild(t)
+	r := newRebuildWithAllFiles(t)
 	r.host.shell(`tool mv 'case "$*" in *./IDENTITY*) exit 1 ;; esac; exec /bin/mv "$@"'`)
 	r.run(rebuildCommand, false, "move the store's files")
 	r.host.shell(`[ -L $unit ]; [ ! -e $data/last_tikv.toml ]; rm /tools/mv`)
@@ -594,7 +603,7 @@ func TestRebuildWarnsOfLinkThatMoves(t *testing.T) {
 // A data directory can be a whole disk, on which others use the everyday name db, too. TiKV takes an empty directory
 // named tablets for data, so that one must not stay.
 func TestRebuildMovesOnlyOwnFilesOfDatabase(t *testing.T) {
-	r := newRebuild(t)
+	r := newRebuildWithAllFiles(t)
 	r.host.shell(`mkdir -p $data/db/mysql $data/tablets/12_5; echo 1 >$data/db/mysql/ibdata1; echo 1 >$data/tablets/12_5/CURRENT`)
 	r.complete(rebuildCommand)
 	r.host.shell(`[ ! -e $data/tablets ]; [ ! -e "$1/db/mysql" ]; ls $data/db/mysql/ibdata1 "$1/tablets/12_5/CURRENT"`, r.oldCopyOf(4))

@@ -13,6 +13,7 @@ for dir in usr bin sbin lib lib64 etc/alternatives; do
   fi
 done
 
+[ ! -e /etc/ld.so.cache ] || cp /etc/ld.so.cache etc # programs start faster
 : >dev/null
 mount --bind /dev/null dev/null
 mount -t proc proc proc
