@@ -15,7 +15,7 @@ func newFullSpec() *job.Spec {
 	return &job.Spec{
 		Stores: []job.StoreSpec{{
 			ID: 4, Node: node4, Address: node4, Target: job.Removed, Host: host4, Deletions: []string{"/data/tikv"},
-			KeepData: true, RemoveTargets: true, LeaveFiles: true, Rebuild: true, ApprovedAt: time.Unix(1e9, 0).UTC(),
+			KeepData: true, RemoveTargets: true, LeaveFiles: true, Rebuild: true, LastHeartbeat: time.Unix(1e9, 0).UTC(),
 			Overrides: []string{"a"}, Protections: job.Protections{{ID: "b", Kind: job.KindCancelled}},
 		}},
 		AcceptedRisks: []string{"unfenced"},

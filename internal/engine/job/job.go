@@ -93,8 +93,8 @@ type StoreSpec struct {
 	Rebuild bool `json:"rebuild,omitempty"`
 	// RemoveTargets approves the removal of the store from Prometheus, and of its host if that has no other instance.
 	RemoveTargets bool `json:"remove_targets,omitempty"`
-	// ApprovedAt is when a force-remove of the store was last approved, on PD's clock. Other commands omit it.
-	ApprovedAt time.Time `json:"approved_at,omitzero"`
+	// LastHeartbeat is the last heartbeat of the store in the approved plan of a force-remove. Other commands omit it.
+	LastHeartbeat time.Time `json:"last_heartbeat,omitzero"`
 	// Overrides are the IDs of the protections that this approval overrides.
 	Overrides []string `json:"overrides,omitempty"`
 	// Protections are the other protections of the store. They have records of their own, and are not stored in the job.
@@ -371,8 +371,8 @@ func (s *StoreSpec) narrow(other *StoreSpec) StoreSpec {
 	narrowed.Overrides = intersect(s.Overrides, other.Overrides)
 	narrowed.Deletions = nil
 
-	if other.ApprovedAt.Before(s.ApprovedAt) {
-		narrowed.ApprovedAt = other.ApprovedAt
+	if other.LastHeartbeat.Before(s.LastHeartbeat) {
+		narrowed.LastHeartbeat = other.LastHeartbeat
 	}
 
 	if s.Host == other.Host {

@@ -99,8 +99,8 @@ type Observation struct {
 	Topology *topology.Topology
 	// AwaitsResume is set between ebb pd restore and ebb pd resume, when PD shows the leaving stores as Up.
 	AwaitsResume bool
-	// ApprovedAt is the result of [Records.LastApprovals].
-	ApprovedAt map[cluster.StoreID]time.Time
+	// ApprovedHeartbeats is the result of [Records.LastHeartbeats].
+	ApprovedHeartbeats map[cluster.StoreID]time.Time
 }
 
 // Phase returns the phase of a store of a job.
@@ -152,21 +152,21 @@ func (o *Observation) HasConflict(j *Job, s *StoreSpec) bool {
 	return hasStarted && !s.IsCancelled() && o.Phase(j, s) == Pending && !o.AwaitsResume
 }
 
-// HasApprovalEnded reports whether a store of a force-remove has sent a heartbeat since its approval, which was for one
-// failure. A new PD leader can hide up to five minutes of heartbeats, because PD persists them only that often.
+// HasApprovalEnded reports whether a store of a force-remove has sent a heartbeat since its plan, whose approval was
+// for one failure. A new PD leader can hide up to five minutes of heartbeats, because PD persists them only that often.
 func (o *Observation) HasApprovalEnded(j *Job, s *StoreSpec) bool {
 	store := o.Stores[s.ID]
-	if !j.Traits().Destroys || store == nil || !store.LastHeartbeat.After(s.ApprovedAt) {
+	if !j.Traits().Destroys || store == nil || !store.LastHeartbeat.After(s.LastHeartbeat) {
 		return false
 	}
 
 	// The removal of a destroyed store has to be finished, but only by its latest job.
-	return !store.PhysicallyDestroyed || o.ApprovedAt[s.ID].After(s.ApprovedAt)
+	return !store.PhysicallyDestroyed || o.ApprovedHeartbeats[s.ID].After(s.LastHeartbeat)
 }
 
-// isOvertaken reports whether something else has removed a store that a force-remove has never marked. If PD has dropped
+// IsOvertaken reports whether something else has removed a store that a force-remove has never marked. If PD has dropped
 // the store, the record that showed the end of the approval is gone.
-func (o *Observation) isOvertaken(j *Job, s *StoreSpec) bool {
+func (o *Observation) IsOvertaken(j *Job, s *StoreSpec) bool {
 	if !j.Traits().Destroys {
 		return false
 	}
@@ -184,7 +184,7 @@ func (o *Observation) Remaining(j *Job) []StoreSpec {
 	var remaining []StoreSpec
 
 	for _, s := range j.Spec.Stores {
-		isWithdrawn := s.IsCancelled() || o.HasConflict(j, &s) || o.HasApprovalEnded(j, &s) || o.isOvertaken(j, &s)
+		isWithdrawn := s.IsCancelled() || o.HasConflict(j, &s) || o.HasApprovalEnded(j, &s) || o.IsOvertaken(j, &s)
 		if !isWithdrawn && !o.Phase(j, &s).HasReached(s.Target) {
 			remaining = append(remaining, s)
 		}

@@ -44,14 +44,14 @@ func (r *Records) IsReapproved(id cluster.StoreID) bool {
 	})
 }
 
-// LastApprovals returns the latest [StoreSpec.ApprovedAt] of each store that has one.
-func (r *Records) LastApprovals() map[cluster.StoreID]time.Time {
+// LastHeartbeats returns the latest [StoreSpec.LastHeartbeat] of each store that has one.
+func (r *Records) LastHeartbeats() map[cluster.StoreID]time.Time {
 	last := make(map[cluster.StoreID]time.Time)
 
 	for _, j := range r.All {
 		for _, s := range j.Spec.Stores {
-			if s.ApprovedAt.After(last[s.ID]) {
-				last[s.ID] = s.ApprovedAt
+			if s.LastHeartbeat.After(last[s.ID]) {
+				last[s.ID] = s.LastHeartbeat
 			}
 		}
 	}

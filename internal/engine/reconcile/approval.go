@@ -168,7 +168,9 @@ func (r *Reconciler) storeApproval(ctx context.Context, sess *session.Session, c
 		spec = q.Resumed.Spec.Clone()
 	case q.Command.Traits().Destroys:
 		for i := range spec.Stores {
-			spec.Stores[i].ApprovedAt = sess.Now().UTC().Truncate(time.Second)
+			if planned := sess.Snap.Store(spec.Stores[i].ID); planned != nil {
+				spec.Stores[i].LastHeartbeat = planned.LastHeartbeat.UTC()
+			}
 		}
 	}
 

@@ -43,7 +43,7 @@ func LoadJobsAt(ctx context.Context, sess *session.Session, snap *cluster.Snapsh
 
 	jobs := &Jobs{Records: records}
 	jobs.Observation = job.Observation{Stores: cluster.IndexStores(snap.Stores), Topology: sess.Topology}
-	jobs.ApprovedAt = records.LastApprovals()
+	jobs.ApprovedHeartbeats = records.LastHeartbeats()
 
 	if len(jobs.All) == 0 {
 		return jobs, nil

@@ -81,19 +81,18 @@ func (a advisor) checkApprovedAt(records []cluster.Store, jobs *Jobs, j *job.Job
 		renewal := j.RepeatIntent().Command(a.clusterArgs, s.Key()).With(advice.DryRun)
 
 		return failure.Refused.New(
-			fmt.Sprintf("resume job %s: the approval to force-remove %s has ended, because the store has sent a heartbeat since", j.ID, &s),
+			fmt.Sprintf("the approval to force-remove %s has ended, because the store has sent a heartbeat since the plan", &s),
 			"if the store fails again, then review a new plan: %v", renewal)
 	}
 
 	return nil
 }
 
-// checkSilentSinceApproval returns an error if a store of a resumed job has sent a heartbeat since the job was
-// approved. That can have happened after [Reconciler.CheckStillApproved], during a prompt or the wait for the lock. The
-// fence compares the heartbeats with its own first observation, which is enough only for a new approval.
+// checkSilentSinceApproval returns an error if a store of a force-remove has sent a heartbeat since the approved plan,
+// as during a prompt or the wait for the lock. The fence sees only the heartbeats during its own observation.
 func (p *Pass) checkSilentSinceApproval(ctx context.Context) error {
 	q := p.ledger.op.Job
-	if q == nil || q.Resumed == nil {
+	if q == nil {
 		return nil
 	}
 
@@ -102,5 +101,7 @@ func (p *Pass) checkSilentSinceApproval(ctx context.Context) error {
 		return err
 	}
 
-	return p.ledger.advisor.checkApprovedAt(stores, q.Jobs, q.Resumed, q.Resumed.Spec.Stores)
+	approved := &job.Job{Command: p.ledger.op.Name, Spec: p.Spec()}
+
+	return p.ledger.advisor.checkApprovedAt(stores, q.Jobs, approved, approved.Spec.Stores)
 }

@@ -62,7 +62,7 @@ type StoreView struct {
 	Since time.Time `json:"since,omitzero"`
 	// WaitingFor describes the next required event. It is omitted for a finished or cancelled store.
 	WaitingFor string `json:"waiting_for,omitempty"`
-	// ApprovalEnded is set if the store of a force-remove has sent a heartbeat since its approval.
+	// ApprovalEnded is set if the store of a force-remove has sent a heartbeat since its plan.
 	ApprovalEnded bool `json:"approval_ended,omitempty"`
 	// Pause is omitted unless the store is paused.
 	Pause *limits.Pause `json:"pause,omitempty"`

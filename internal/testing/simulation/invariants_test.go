@@ -279,8 +279,13 @@ func identityCases() []oracleCase {
 	swap := func(w *world) { w.otherPD, w.swappedAt = w.plan.newPD(otherClusterID), time.Now() }
 	restore := posingAs("pd restore --yes").given(losePD)
 	newCluster := restore.setPDPort(temporaryPDPort).startPD(pdHosts...)
+	flap := func(w *world) { w.pd.Silence(4, time.Minute) }
 
 	return []oracleCase{{
+		want: "marked store 4 as destroyed although it has sent a heartbeat since the plan",
+		bad:  inScenario(forceRemove4.show(4).meanwhile(flap).lock().markDestroyed(4)),
+		good: inScenario(forceRemove4.meanwhile(flap).readStores().show(4).lock().markDestroyed(4)),
+	}, {
 		want: "sent DELETE /store/N to the other cluster",
 		bad:  inScenario(scaleIn5.show(5).readStores().meanwhile(swap).lock().setOffline(5)),
 		good: inScenario(scaleIn5.show(5).lock().meanwhile(swap).setOffline(5)),

@@ -29,6 +29,8 @@ type approval struct {
 
 	offline, stop, destroy bool
 	dirs                   map[string]bool
+	// lastHeartbeat is the latest heartbeat of the store that the plan can have shown.
+	lastHeartbeat time.Time
 	// queue has the stores that leave one at a time with this one.
 	queue []storeID
 	// isAddressReused is set if the command names the store by the address of a store that an earlier command has removed.
@@ -54,6 +56,10 @@ func (o *oracle) plan(p *process, now snapshot) {
 		if a == nil {
 			a = o.newApproval(p, id)
 			p.audit.plan[id] = a
+		}
+
+		if heartbeat := now.stores[id].lastHeartbeat; heartbeat.After(a.lastHeartbeat) {
+			a.lastHeartbeat = heartbeat
 		}
 
 		deletes := p.line.prunes() && !p.line.leavesFiles()

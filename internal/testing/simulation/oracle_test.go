@@ -292,6 +292,10 @@ func (o *oracle) checkForcedRemoval(p *process, id storeID, now snapshot) {
 			return notApproved
 		}
 
+		if !o.world.tampered && then.stores[id].lastHeartbeat.After(a.lastHeartbeat) {
+			return "although it has sent a heartbeat since the plan"
+		}
+
 		return o.objectToRemoval(a, p.audit.visibleProtections)
 	})
 

@@ -409,6 +409,8 @@ type storeState struct {
 	full    bool
 	tiflash bool
 	forced  bool // PD has it as physically destroyed
+	// lastHeartbeat is the one that PD shows.
+	lastHeartbeat time.Time
 }
 
 // cachedSnapshot is a snapshot with the inputs from which it was built.
@@ -444,7 +446,7 @@ func (w *world) buildSnapshot() snapshot {
 		if s, known := w.pd.Store(id); known {
 			now.stores[id] = storeState{
 				state: s.State, zone: s.Label("zone"), peers: s.RegionCount, forced: s.PhysicallyDestroyed,
-				beating: w.beating[id], silent: time.Since(s.LastHeartbeat) > 20*time.Second,
+				beating: w.beating[id], silent: time.Since(s.LastHeartbeat) > 20*time.Second, lastHeartbeat: s.LastHeartbeat,
 				full: s.Available.Bytes < s.Capacity.Bytes/5, tiflash: s.Label("engine") == "tiflash",
 			}
 		}
