@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
+	"ebb/internal/failure"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -25,6 +27,26 @@ func (r *Reconciler) FindUnremoved(ctx context.Context, jobs *Jobs, names []stri
 // name of a host selects its Tombstone stores only if the host has no other stores.
 func (r *Reconciler) FindUnremovedStores(ctx context.Context, jobs *Jobs, names []string) ([]topology.Node, error) {
 	return r.find(ctx, jobs, names, false)
+}
+
+// CheckRebuilt returns a refusal if [Reconciler.FindUnremovedStores] has left out a store that no rebuild has replaced.
+func (r *Reconciler) CheckRebuilt(jobs *Jobs) error {
+	for _, o := range r.outcomes {
+		store := job.StoreSpec{ID: o.StoreID, Address: o.Address}
+		if jobs.Protections.Of(&store).Find(job.Protection.IsRebuild) == nil || !jobs.HasSuccessor(&store) {
+			err := r.advisor.newNotRebuiltError(&store)
+			r.setOutcome(store, err)
+
+			return err
+		}
+	}
+
+	return nil
+}
+
+func (a advisor) newNotRebuiltError(s *job.StoreSpec) error {
+	return failure.Refused.New(s.String()+" was not rebuilt, because another command has removed it",
+		"once it is pruned, add its node with tiup cluster scale-out; to see its state: %v", advice.Display.On(a.clusterArgs))
 }
 
 func (r *Reconciler) find(ctx context.Context, jobs *Jobs, names []string, tearsDown bool) (nodes []topology.Node, err error) {

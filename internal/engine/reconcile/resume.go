@@ -74,6 +74,10 @@ func (a advisor) checkApprovedAt(records []cluster.Store, jobs *Jobs, j *job.Job
 	now.Stores = cluster.IndexStores(records)
 
 	for _, s := range stores {
+		if s.Rebuild && now.IsOvertaken(j, &s) {
+			return a.newNotRebuiltError(&s)
+		}
+
 		if !now.HasApprovalEnded(j, &s) {
 			continue
 		}

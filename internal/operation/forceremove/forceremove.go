@@ -58,6 +58,10 @@ func Run(ctx context.Context, r *reconcile.Reconciler, intent job.Intent, risks 
 	}
 
 	if intent.Rebuild {
+		if err := r.CheckRebuilt(jobs); err != nil {
+			return err
+		}
+
 		nodes = selectRebuiltStores(r.Session().Snap, jobs, opts.Fence.Names, nodes)
 	}
 
