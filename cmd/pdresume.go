@@ -29,7 +29,7 @@ have reported to PD, and then restores the scheduling limits. Stores that were b
 in stay Up until then, and are set Offline again.
 
 If a store joined after the backup, PD has no record of it and would replace its peers.
-Restart that store first, so that it registers with PD again.
+Restart that store first, so that it registers with PD again, and then run ebb diagnose.
 
 If a store was removed after the backup, PD has its record again and would move Regions
 onto it. The command refuses while PD has a store that is no longer in the topology. Set

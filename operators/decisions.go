@@ -29,6 +29,7 @@ const (
 	ReasonPDRepairs   = "pd-repairs-it"     // PD will replace the peer
 	ReasonNetwork     = "network"           // a voter is in [Evaluator.Partitioned]
 	ReasonProcessRuns = "process-responds"  // [RemovedStore.Running] is set
+	ReasonLearnerRuns = "learner-responds"  // the same, and the peer is a learner
 	ReasonInTopology  = "store-in-topology" // [RemovedStore.MayBeInTopology] is set
 )
 
@@ -152,7 +153,7 @@ var (
 	// An unsafe recovery leaves such learners. A Region that the process still leads then exists twice.
 	learnerRuns = Decision{
 		Verdict: Refuse,
-		Reason:  "learner-responds",
+		Reason:  ReasonLearnerRuns,
 		Text: "its process responds, and the peer is a learner: " +
 			"TiFlash, or a TiKV that an unsafe recovery has removed",
 		Remediation: "for TiFlash, " + restart + "for TiKV, stop it and keep its data",

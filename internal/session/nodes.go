@@ -46,7 +46,7 @@ func (sess *Session) FindStores(names []string) ([]topology.Node, error) {
 		if nodes[i].Store == nil {
 			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("node %s: PD has no store at %s", nodes[i].Name(), nodes[i].Address()),
-				"restart it if it should join the cluster; to remove it: %v",
+				"if it should join the cluster, restart it; %v; to remove it: %v", advice.AfterRegistration(sess.ClusterArgs),
 				advice.Prune.On(sess.ClusterArgs).WithNodes(nodes[i].Name()),
 			)
 		}
@@ -100,8 +100,10 @@ func (v *View) UnregisteredNodes(snap *cluster.Snapshot) []topology.Node {
 
 // AdviseOnUnregistered returns the ways forward for one of the [View.UnregisteredNodes].
 func (sess *Session) AdviseOnUnregistered(n *topology.Node) advice.Advice {
-	return advice.New("restart %s, so that it registers with PD again: %s; if it is lost: %s",
-		n.Name(), sess.RestartAdvice(n), machine.RemoveCommand(sess.Topology.ClusterName, []string{n.Name()}, true))
+	restart := advice.New("restart %s, so that it registers with PD again: %s; %v",
+		n.Name(), sess.RestartAdvice(n), advice.AfterRegistration(sess.ClusterArgs))
+
+	return advice.OneOf(restart, advice.New("if it is lost: %s", machine.RemoveCommand(sess.Topology.ClusterName, []string{n.Name()}, true)))
 }
 
 // NodeNames returns the NodeName of each node.

@@ -229,7 +229,7 @@ func checkOrphanPeers(a *analyzer) {
 			", and Regions have peers on a store that PD does not know"
 
 		f.withEvidence("queries on the Regions that the store leads are blocked until it registers again").
-			withAdvicef("restart %s so that it registers with PD again: %s", n.Address, n.Restart).
+			withAdvicef("restart %s so that it registers with PD again: %s; %v", n.Address, n.Restart, advice.AfterRegistration(a.clusterArgs())).
 			withDanger("do not remove these peers: the store may hold the newest data")
 	}
 }

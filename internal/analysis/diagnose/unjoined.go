@@ -3,6 +3,7 @@ package diagnose
 import (
 	"slices"
 
+	"ebb/operators"
 	"ebb/pdclient/cluster"
 )
 
@@ -17,9 +18,12 @@ func checkUnjoinedNodes(a *analyzer) {
 		a.skip("PD was restored, and may still lack stores")
 	default:
 		hasUnlisted := slices.ContainsFunc(a.all, func(s *cluster.Store) bool { return !s.Gone() && a.topologyNode(s) == nil })
+		hasForgotten := slices.ContainsFunc(operators.RemovedStores(&a.Stats, a.Stores), func(g operators.RemovedStore) bool {
+			return g.State == operators.StateUnknown
+		})
 
 		for _, n := range a.Unjoined {
-			if hasUnlisted && n.Process.FatalLine() == "" { // it can be that store, which checkMissingFromTopology reports
+			if (hasUnlisted || hasForgotten) && n.Process.FatalLine() == "" { // it can be that store, which another cause reports
 				continue
 			}
 

@@ -30,7 +30,9 @@ func (s *Survey) Advise(t operators.Tally) advice.Advice {
 		return advice.New("make their status ports reachable from this machine, so that ebb can check the network; "+
 			"to remove the peer anyway: %v", apply.With(advice.AcceptRisk("network")))
 	case operators.ReasonProcessRuns:
-		return advice.New("restart its process, so that it registers with PD again; then %v", takeOut)
+		return advice.New("restart its process, so that it registers with PD again; %v; then %v", advice.AfterRegistration(clusterArgs), takeOut)
+	case string(cluster.RemovalIsLeader), operators.ReasonLearnerRuns:
+		return advice.New("%s. If you restart it, %v", o.Remediation, advice.AfterRegistration(clusterArgs))
 	case operators.ReasonInTopology:
 		return s.sess.AdviseOnUnregistered(&s.unregistered[0])
 	}

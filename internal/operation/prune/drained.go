@@ -151,8 +151,8 @@ func (td *teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 // The counts in PD's store record are not used. They are copied under a different lock, so a stale copy
 // can permanently overwrite a newer one (PD 8.1, BasicCluster.UpdateStoreStatus).
 func (td *teardown) findUse(ctx context.Context, counts *peerCounts) (summary string, next advice.Advice, err error) {
-	keep := advice.New("keep its data and restart its process, so that it registers with PD again; "+
-		"to check each peer: %v", advice.Orphans.On(td.Cluster.Request.ClusterArgs))
+	keep := advice.New("keep its data and restart its process, so that it registers with PD again; %v; "+
+		"to check each peer: %v", advice.AfterRegistration(td.Cluster.Request.ClusterArgs), advice.Orphans.On(td.Cluster.Request.ClusterArgs))
 
 	s := counts.Stores[td.StoreID]
 	if !s.Gone() {

@@ -255,7 +255,7 @@ func (r *restorer) matchTopology(ctx context.Context, saved *cluster.Snapshot) (
 
 		r.addWarning("newer-store",
 			"the backup lacks "+n.Name()+", so queries on its Regions will fail until you restart it",
-			advice.Text("when PD is back, "+r.sess.RestartAdvice(&n)))
+			advice.New("when PD is back, %s; %v", r.sess.RestartAdvice(&n), advice.AfterRegistration(r.sess.ClusterArgs)))
 	}
 
 	// pd resume needs all dropped stores in one command.

@@ -241,14 +241,15 @@ func (r *resumer) checkStores(
 	}
 
 	for _, n := range sess.UnregisteredNodes(snap) {
-		addProblem("unknown-node:"+n.Name(), n.Name()+" is not registered in PD", advice.Text(sess.RestartAdvice(&n)))
+		addProblem("unknown-node:"+n.Name(), n.Name()+" is not registered in PD",
+			advice.New("%s; %v", sess.RestartAdvice(&n), advice.AfterRegistration(sess.ClusterArgs)))
 	}
 
 	for _, g := range operators.RemovedStores(stats, snap.Stores) {
 		if g.State == operators.StateUnknown {
 			addProblem("unknown-store", fmt.Sprintf("Regions have peers on store %d, which is not registered in PD", g.ID),
-				advice.New(`restart the store (one store at a time). If it exits with "duplicated store address", `+
-					"PD has an older store at that address: remove the older store with %v",
+				advice.New(`restart the store (one store at a time); %v; if it exits with "duplicated store address", `+
+					"PD has an older store at that address: remove the older store with %v", advice.AfterRegistration(sess.ClusterArgs),
 					advice.CheckFirst(advice.ForceRemove.On(sess.ClusterArgs).WithNodes("ID"))), g.ID)
 		}
 	}
