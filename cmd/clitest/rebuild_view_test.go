@@ -160,8 +160,6 @@ func TestWatchFollowsRebuild(t *testing.T) {
 	if code != cmd.ExitDone || strings.Contains(output, "ebb prune") {
 		t.Errorf("watch exits with %d after the copy, or advises to prune the node of the new store", code)
 	}
-
-	r.deleteOldCopy(output)
 }
 
 func TestTuneSpeedsUpRebuild(t *testing.T) {
@@ -210,4 +208,26 @@ func TestRebuildSaysFirstWhatIsMissing(t *testing.T) {
 
 	r.run("display", true, count)
 	r.run("resume", true, "No Region lacks a replica")
+}
+
+func TestNoAdviceToDeleteOldCopyTwice(t *testing.T) {
+	r := newRebuild(t)
+	r.deleteOldCopy(r.complete(rebuildCommand))
+
+	repeat := r.commandLine(rebuildCommand)
+
+	for _, line := range []string{repeat, repeat + " -o json", "watch -N 4 -t " + r.topology} {
+		if code, output := r.ebb(line); code != cmd.ExitDone || strings.Contains(output, "rm -rf") {
+			t.Errorf("%s exits with %d, or advises to delete the old copy, which is gone", line, code)
+		}
+	}
+}
+
+func TestResumeOfRebuildFailsAfterOtherRemoval(t *testing.T) {
+	r := newRebuild(t)
+	r.interrupt("mask-unit", 1, true)
+	job := regexp.MustCompile(` --job \S+`).FindString(r.expectRebuild(viewCommands[:1], 0, false))
+
+	r.pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Tombstone })
+	r.run("resume"+job, false, "was not rebuilt")
 }

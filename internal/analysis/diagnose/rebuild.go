@@ -49,7 +49,7 @@ func (a *analyzer) adviseOnOldCopies(f *findingBuilder, full storeList, blocked 
 		blocksRepair := slices.Contains(blocked, old.ID)
 
 		if isRepaired || blocksRepair && a.isEveryRegionAvailable() {
-			f.withAdvice(advice.DeleteOldCopy(old.ID, host, dirs))
+			f.withAdvicef("if it is still there, %v", advice.DeleteOldCopy(old.ID, host, dirs))
 		}
 
 		if !isRepaired {

@@ -38,7 +38,7 @@ type Rebuild struct {
 	// OldCopy are the directories to which ebb has moved the data. It is omitted if ebb has moved nothing.
 	OldCopy []string `json:"old_copy,omitempty"`
 	// DeleteCommand is the shell command that deletes those directories on the host. It is omitted until the rebuild
-	// has finished.
+	// has finished, and unless ebb has then found them there.
 	DeleteCommand string `json:"delete_command,omitempty"`
 }
 

@@ -54,7 +54,7 @@ func Collect(ctx context.Context, sess *session.Session, snap *cluster.Snapshot,
 	ev.Unwritable, ev.WriteTimeouts = members.Unwritable, members.TimedOut
 	ev.Components = <-components
 	ev.Pauses = own.PauseReasons()
-	ev.Tuned = own.Speed().IsAboveDefault()
+	ev.Tuned = own.Speed() != nil
 	ev.Restored = sess.IsAwaitingResume(ctx, snap)
 	Describe(ctx, sess, ev)
 

@@ -92,7 +92,8 @@ func newReport(
 	leave := ScaleIn(p.Builder, report)
 
 	dead := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
-		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
+		isBeingRemoved := s.Leaving() || req.Works[s.ID].RunBy != ""
+		return s.Engine() == cluster.TiKV && !isBeingRemoved && s.Silent(snap.ReadAt)
 	})
 	lossFindings := losses.SuddenLossFindings(req.ClusterArgs, leave.Safe == cluster.Yes && req.TopologyErr == nil, tables, dead)
 

@@ -36,8 +36,8 @@ func (p *planner) checkDegraded(failed []*cluster.Store) []finding.Finding {
 
 	stores, way := cluster.StoresText(ids), "let PD replace the peers"
 
-	isDestroyed := func(id cluster.StoreID) bool { return p.Snap.Store(id).PhysicallyDestroyed }
-	if recoverable := lists.Without(ids, isDestroyed); len(recoverable) > 0 {
+	isLeaving := func(id cluster.StoreID) bool { return p.Snap.Store(id).Leaving() }
+	if recoverable := lists.Without(ids, isLeaving); len(recoverable) > 0 {
 		way = "recover " + cluster.StoresText(recoverable) + ", or " + way
 	}
 

@@ -80,10 +80,6 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 		switch work := works[id]; {
 		case successor != nil:
 			r.Env().Remarkf("store %d has replaced store %d at its address, so there is nothing to prune", successor.ID, id)
-
-			if work.OldCopy != nil {
-				r.Env().NextStepf("%s", advice.DeleteOldCopy(id, cluster.HostOf(successor.Address), work.OldCopy))
-			}
 		case work.IsPruning():
 			r.Env().Remarkf("%s will prune store %d", work.DescribeJob(), id)
 		case !work.Rebuilds:

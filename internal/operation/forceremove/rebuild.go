@@ -13,6 +13,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/host"
 	"ebb/internal/operation/fence"
 	"ebb/internal/operation/prune"
 	"ebb/internal/plan/change"
@@ -41,6 +42,8 @@ type rebuild struct {
 	successor *cluster.Store
 	// result is nil until the unit of the new store has started.
 	result *reconcile.Rebuild
+	// deletable are the directories of the old copy that the host still had when the rebuild finished.
+	deletable []string
 }
 
 // selectRebuiltStores makes an address mean the old store again after the new one has registered, so that the same
@@ -82,7 +85,7 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 	b.resume = advice.New("to resume: %v", repeat)
 	_, waitTasks := b.newMonitor(r)
 	start := reconcile.Task{Name: "start-new-store", Due: b.dueForStart, Run: reconcile.Retrying(b.startNewStore), Refresh: true}
-	finish := reconcile.Task{Name: "finish-rebuild", Due: b.dueForFinish, Run: finishRebuild}
+	finish := reconcile.Task{Name: "finish-rebuild", Due: b.dueForFinish, Run: b.finish}
 
 	err := r.Run(ctx, reconcile.Operation{
 		Name:    change.OpForceRemove,
@@ -102,7 +105,7 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 
 	r.Env().Resultf("rebuilt %s as store %d; PD has replaced all of its peers", old, b.successor.ID)
 
-	if dirs := b.result.OldCopy; len(dirs) > 0 {
+	if dirs := b.deletable; len(dirs) > 0 {
 		b.result.DeleteCommand = advice.DeleteCommand(dirs)
 		r.Env().NextStepf("%s", advice.DeleteOldCopy(old.ID, b.result.Host, dirs))
 	}
@@ -396,8 +399,35 @@ func (b *rebuild) dueForFinish(stores reconcile.Stores) reconcile.Stores {
 	return stores.Where(func(s reconcile.Store) bool { return b.successor != nil && s.Phase == job.Tombstone })
 }
 
-// finishRebuild counts the old store as removed: its node now belongs to the new one.
-func finishRebuild(_ context.Context, p *reconcile.Pass) reconcile.Result {
+// finish counts the old store as removed: its node now belongs to the new one.
+func (b *rebuild) finish(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	b.deletable = b.findOldCopy(ctx, p)
 	p.Advance(job.Removed, p.Stores)
+
 	return reconcile.Done()
+}
+
+// findOldCopy returns the directories of the old copy that still exist, or nil if the host cannot be inspected.
+func (b *rebuild) findOldCopy(ctx context.Context, p *reconcile.Pass) []string {
+	nodes, err := p.Session.FindNodes([]string{b.successor.Address})
+	if err != nil || nodes[0].Instance == nil {
+		return nil
+	}
+
+	hostCluster, _ := p.HostCluster(ctx) // the node is in the topology, so it needs no stored hosts
+	deployment := hostCluster.DeploymentOf(&nodes[0])
+
+	runner, err := deployment.Connect(ctx)
+	if err != nil {
+		return nil
+	}
+
+	dirs := lists.Map(b.result.OldCopy, func(dir string) string { return "=" + dir })
+
+	facts, err := deployment.Inspect(ctx, runner, host.InspectFiles, dirs...)
+	if err != nil {
+		return nil
+	}
+
+	return lists.Where(b.result.OldCopy, func(dir string) bool { return facts.Dirs[dir].Exists })
 }

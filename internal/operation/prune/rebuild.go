@@ -354,7 +354,7 @@ func (td *teardown) findMoveTargets(ctx context.Context, runner host.Runner) ([]
 	return lists.Where(targets, func(dir string) bool { return now.Dirs[dir].Exists }), nil
 }
 
-// saveOldCopy records where the data is, because a repetition does not log in to the host of the new store.
+// saveOldCopy records where the data is, because a repetition does not plan the moves again.
 func (td *teardown) saveOldCopy(ctx context.Context) error {
 	disks, err := state.ReadDisks(ctx, td.Cluster.State)
 	if err != nil {
