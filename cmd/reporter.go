@@ -413,14 +413,11 @@ func (r *reporter) recountReplicas(ctx context.Context, sess *session.Session) {
 		return
 	}
 
-	snap := sess.Snap
-	count := diagnose.CountReplicas(ctx, sess.PD, snap)
-
-	switch mayHang := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }); {
+	switch count := diagnose.CountReplicas(ctx, sess.PD, sess.Snap); {
 	case count.IsLacking():
 		r.ConcludeRepair(count, nil)
 
-	case mayHang == nil && !count.IsEstimate: // this snapshot does not tell a hung disk from a slow one
+	case count.NoMajority != nil: // the evidence is complete
 		r.replicas = count
 		r.env.notifier.concludeRepair([]advice.Advice{advice.Text("no Region lacks a replica because of a failed store")})
 	}

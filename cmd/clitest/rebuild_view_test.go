@@ -190,7 +190,7 @@ func TestOldStoreOfRebuildIsNoStranger(t *testing.T) {
 
 // The first lines are the subject.
 func TestRebuildSaysFirstWhatIsMissing(t *testing.T) {
-	const count = "2 of 2 Regions have 2 of 3 live replicas; none has lost its majority"
+	const count = "2 of 2 Regions have 2 of 3 live replicas"
 
 	r := newRebuild(t)
 	if output := r.startCopying(" --timeout 20s"); !strings.HasPrefix(output, count) || strings.Count(output, count) != 3 {

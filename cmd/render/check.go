@@ -47,7 +47,7 @@ func Check(o *ui.Output, r *check.Assessment, view change.View) {
 
 	case r.Loss.Safe == cluster.Yes && l.LastTiFlash.Count == 0 && !r.Loss.StopsServices():
 		if r.Loss.HasFailed {
-			o.Hang("", capitalize(these)+humanize.Inflect(len(r.Stores), " {has|have} already failed; all data is available without {it|them}."))
+			o.Hang("", capitalize(these)+humanize.Inflect(len(r.Stores), " {has|have} already failed; {its|their} Regions are available without {it|them}."))
 		} else {
 			o.Hang("", "If "+these+" failed now, all data would stay available.")
 		}

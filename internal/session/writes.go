@@ -79,6 +79,7 @@ func (sess *Session) probeWrites(ctx context.Context, snap *cluster.Snapshot, st
 		isSuspect := p.store.CanHang(snap.ReadAt) && !p.hasWritten
 		p.store.Hangs = isSuspect && p.err == nil
 		p.store.MayHang = isSuspect && p.err != nil
+		p.store.IsWriteProbed = true
 	}
 
 	return probes

@@ -119,10 +119,13 @@ type Store struct {
 	// report this.
 	Hangs bool `json:"hangs,omitempty"`
 	// MayHang is set by the caller instead of Hangs if the store is slow, and its writes could not be observed.
-	MayHang            bool `json:"may_hang,omitempty"`
-	SendingSnapCount   int  `json:"sending_snap_count,omitempty"`
-	ReceivingSnapCount int  `json:"receiving_snap_count,omitempty"`
-	ApplyingSnapCount  int  `json:"applying_snap_count,omitempty"`
+	MayHang bool `json:"may_hang,omitempty"`
+	// IsWriteProbed is set by the caller if it has tried to observe the writes. Otherwise Hangs and MayHang prove nothing.
+	IsWriteProbed bool `json:"-"`
+
+	SendingSnapCount   int `json:"sending_snap_count,omitempty"`
+	ReceivingSnapCount int `json:"receiving_snap_count,omitempty"`
+	ApplyingSnapCount  int `json:"applying_snap_count,omitempty"`
 
 	// Doubt is set by the caller if the store sends no heartbeats, but may be serving. PD does not report this.
 	Doubt Doubt `json:"doubt,omitempty"`

@@ -12,6 +12,7 @@ import (
 	"ebb/internal/analysis/placement"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
+	"ebb/operators"
 	"ebb/pdclient/cluster"
 )
 
@@ -247,8 +248,16 @@ func (c *collector) finishReplicaCount() *loss.Replicas {
 		return loss.EstimateReplicas(c.Snapshot, c.Stats.Regions)
 	}
 
+	// The Regions of removed stores are not read.
+	hasOrphans := operators.RemovedStores(&c.Stats, c.Stores) != nil
+	isUnprobed := func(s cluster.Store) bool { return s.CanHang(c.ReadAt) && !s.IsWriteProbed }
+
 	count := c.replicas.Result()
-	count.IsEstimate = c.isMissPeerListUnread || !c.wasRead(FieldRegionGaps)
+	count.IsEstimate = c.isMissPeerListUnread || !c.wasRead(FieldRegionGaps) || hasOrphans
+
+	if !count.HasOutage() && (count.IsEstimate || c.Stats.PeerCount == nil || slices.ContainsFunc(c.Stores, isUnprobed)) {
+		count.NoMajority = nil
+	}
 
 	return count
 }

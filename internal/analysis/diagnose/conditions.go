@@ -421,7 +421,9 @@ func (a *analyzer) canSpareDeadStores() bool {
 		placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown,
 	)
 
-	return unclear == nil && a.With(cluster.MayHang) == nil && a.wasRead(FieldRegions, FieldRegionGaps, fieldStatus)
+	needsTombstone := slices.ContainsFunc(a.all, func(s *cluster.Store) bool { return a.EarlyTombstones[s.ID].Needed.Count > 0 })
+
+	return unclear == nil && !needsTombstone && a.With(cluster.MayHang) == nil && a.wasRead(FieldRegions, FieldRegionGaps, fieldStatus)
 }
 
 const mayBeNeeded = "ebb could not confirm that every Region has a live majority on other stores"

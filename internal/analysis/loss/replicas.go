@@ -15,7 +15,7 @@ import (
 // Replicas counts the Regions that lack live replicas. Each Region counts once. ebb counts them itself, because PD
 // takes a peer on a dead store for present, and lists it as down only after ten minutes (max-peer-down-duration).
 //
-// The count is a note: no check depends on it. It omits lagging and orphan peers of Regions that have no peer on a
+// No preflight check depends on the count. It omits lagging and orphan peers of Regions that have no peer on a
 // failed store, so zero does not prove that all Regions have their replicas.
 type Replicas struct {
 	// Regions is the number of all Regions of the cluster. It is omitted if it was not read.
@@ -24,15 +24,16 @@ type Replicas struct {
 	Lacking int `json:"lacking"`
 	// Groups divides these Regions by their live voters. It is omitted if the Regions were not read.
 	Groups []ReplicaGroup `json:"groups,omitempty"`
-	// NoMajority is the number of Regions that have no live majority. It is null if the Regions were not read.
+	// NoMajority is the number of Regions that have no live majority. It is null if ebb has found none, but its
+	// evidence is incomplete.
 	NoMajority *int `json:"no_majority"`
 	// MajorityUnknown is the number of further Regions whose majority ebb could not confirm.
 	MajorityUnknown int `json:"majority_unknown,omitempty"`
 	// LackingTiFlash is the number of Regions with fewer live TiFlash replicas than their placement rules want.
 	LackingTiFlash int `json:"lacking_tiflash"`
 
-	// IsEstimate is set if the numbers are derived from the stores' Region counts. If the Regions were not read,
-	// Lacking is the lower bound, and LackingAtMost the upper one.
+	// IsEstimate is set if the numbers are derived from the stores' Region counts, or can omit Regions. If no Region was
+	// read, Lacking is the lower bound, and LackingAtMost the upper one.
 	IsEstimate    bool `json:"estimated"`
 	LackingAtMost int  `json:"lacking_at_most,omitempty"`
 
@@ -308,7 +309,7 @@ func (c *Replicas) Describe() (sentences []string) {
 	}
 
 	if c.Lacking > 0 {
-		sentences = append(sentences, c.describeVoters()+"; "+c.describeMajorities())
+		sentences = append(sentences, c.describeVoters()+c.describeMajorities())
 	}
 
 	if c.LackingTiFlash > 0 {
@@ -366,21 +367,22 @@ func (c *Replicas) describeRegions(regions, most int, one, many string) string {
 	return text + " " + humanize.PluralWord(regions, one, many)
 }
 
+// describeMajorities returns a clause, or "". It never says that all Regions have a majority, which the count of the
+// Regions on the failed stores cannot prove.
 func (c *Replicas) describeMajorities() string {
-	if c.NoMajority == nil {
-		return "ebb did not check their majorities"
+	var lost string
+	if c.HasOutage() {
+		lost = "; " + humanize.Count(*c.NoMajority) + humanize.PluralWord(*c.NoMajority, " has", " have") + " no majority"
 	}
-
-	lost := humanize.Count(*c.NoMajority) + humanize.PluralWord(*c.NoMajority, " has", " have") + " no majority"
 
 	switch unknown := humanize.Count(c.MajorityUnknown); {
-	case *c.NoMajority > 0 && c.MajorityUnknown > 0:
-		return lost + ", and " + unknown + " more may have none"
-	case *c.NoMajority > 0:
+	case c.Groups == nil && c.NoMajority == nil:
+		return "; ebb did not check their majorities"
+	case c.MajorityUnknown == 0:
 		return lost
-	case c.MajorityUnknown > 0:
-		return unknown + " may have no majority"
+	case c.HasOutage():
+		return lost + ", and " + unknown + " more may have none"
+	default:
+		return "; " + unknown + " may have no majority"
 	}
-
-	return "none has lost its majority"
 }

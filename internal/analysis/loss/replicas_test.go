@@ -94,7 +94,7 @@ func TestDescribeReplicas(t *testing.T) {
 	}{
 		{
 			"one dead store", newCluster(3), regions{{1, 2, 3}, {2, 3, 4, 6}},
-			[]string{"2 of 100 Regions have 2 of 3 live replicas; none has lost its majority"},
+			[]string{"2 of 100 Regions have 2 of 3 live replicas"},
 		},
 		{
 			"a Region on two dead stores counts once", newCluster(2, 3), regions{{1, 2, 3}, {1, 3, 4}, {1, 2, 4}},
@@ -106,12 +106,12 @@ func TestDescribeReplicas(t *testing.T) {
 		},
 		{
 			"PD has already removed the dead peer", newCluster(3), regions{{1, 2}},
-			[]string{"1 of 100 Regions has 2 of 3 live replicas; none has lost its majority"},
+			[]string{"1 of 100 Regions has 2 of 3 live replicas"},
 		},
 		{"more voters than the rules want", newCluster(4, 5), regions{{1, 2, 3, 4, 5}}, nil},
 		{
 			"without rules, the voters count", withoutRules, regions{{1, 2, 3, 4, 5}},
-			[]string{"1 of 100 Regions has 4 of 5 live replicas; none has lost its majority"},
+			[]string{"1 of 100 Regions has 4 of 5 live replicas"},
 		},
 		{
 			"TiFlash counts separately", newCluster(6), regions{{1, 2, 3, 6}, {1, 2, 3, 6, 7}},
@@ -119,15 +119,15 @@ func TestDescribeReplicas(t *testing.T) {
 		},
 		{
 			"a restart", restarting, regions{{1, 2, 3}},
-			[]string{"1 of 100 Regions has 2 of 3 live replicas; none has lost its majority", "store 3 has been silent for only 25s"},
+			[]string{"1 of 100 Regions has 2 of 3 live replicas", "store 3 has been silent for only 25s"},
 		},
 		{
 			"a destroyed store cannot be restarting", destroyed, regions{{1, 2, 3}},
-			[]string{"1 of 100 Regions has 2 of 3 live replicas; none has lost its majority"},
+			[]string{"1 of 100 Regions has 2 of 3 live replicas"},
 		},
 		{
 			"a store that may be serving", unconfirmed, regions{{1, 2, 3}},
-			[]string{"1 of 100 Regions may have 2 of 3 live replicas; none has lost its majority"},
+			[]string{"1 of 100 Regions may have 2 of 3 live replicas"},
 		},
 	} {
 		if got := count(test.snap, test.regions...).Describe(); !slices.Equal(got, test.want) {
