@@ -30,10 +30,10 @@ func TestDeadHost(t *testing.T) {
 	report.repairs = append(report.repairs, fmt.Sprintf("- With a host powered off, the median of %d alternating runs "+
 		"was %v for tiup cluster display, and %v for ebb display.", displayRuns, tiup, ebb))
 
-	c.waitUntil("the store has been silent for a minute", func() bool { return c.start("ebb watch lab").wait() != 0 })
+	c.waitUntil("the store has been silent for a minute", func() bool { return c.start("ebb watch lab").wait() == exitRefused })
 	dead.expectReplicaCounts(exitRefused)
 
-	diagnosis := c.run("ebb diagnose lab")
+	diagnosis := c.start("ebb diagnose lab").expectExit(exitRefused)
 	c.run("%s", diagnosis.printedCommand(fmt.Sprintf("check lab -N %d", dead.id)))
 	dead.followRepair(c.start("ebb scale-in lab -N %d --prune --cleanup=later --yes", dead.id), target)
 	target.setAddPeerLimit(storeLimit)

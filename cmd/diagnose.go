@@ -19,6 +19,7 @@ import (
 	"ebb/internal/observe/probe"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/session"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -69,7 +70,9 @@ other stores.
 
 The result is ok, warning, unknown or problem. A warning, such as a store that
 has just stopped, exits with 0. For a health gate, pass --fail-on-warning. A
-warning that concerns only the speed of a scale-in leaves the result ok.
+warning that concerns only the speed of a scale-in leaves the result ok. A failed
+store is a problem once Regions have lacked live replicas for a minute, unless
+the store is being removed or rebuilt.
 
 --bundle saves the collected data to a file, without Region keys, hosts, names
 or label values. --redact=false keeps them, for use within your own team.
@@ -232,6 +235,7 @@ func (o *diagnoseOptions) observeCluster(ctx context.Context, env *Env, sess *se
 	ev.Unwritable, ev.WriteTimeouts = probe.Unwritable, probe.TimedOut
 	ev.PDDatabase = probe.Largest
 	ev.MembersProbed = true
+	ev.Unrepaired = lists.Where(ev.Replicas.UnrepairedStores(ev.Snapshot), func(id cluster.StoreID) bool { return ev.Works[id].RunBy == "" })
 
 	return ev, nil
 }

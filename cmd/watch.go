@@ -26,11 +26,13 @@ it is Tombstone in PD and no Region has a peer on it. ebb then removes the
 store's evict-leader scheduler.
 
 You can run this command from any machine. Without -N, ebb follows all stores
-that are being scaled in or rebuilt.
+that are being scaled in or rebuilt, and waits for those that a running job has
+queued. It exits with 7 if no process runs that job.
 
 While a store has failed, the first line counts the Regions that lack live
-replicas. Without -N, ebb exits with 3 if they have lacked them for a minute,
-and there is nothing to follow.
+replicas. Without -N, ebb checks the Regions once nothing is left to follow. It
+exits with 3 if they have lacked live replicas for a minute, have no majority,
+or have peers on a removed store, and with 5 if it cannot tell.
 
 If Regions need repair, this command lifts the store limits that ebb has
 lowered, such as a pause. It does not lower them again.

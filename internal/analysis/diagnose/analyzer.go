@@ -90,7 +90,7 @@ var retryAdvice = advice.Text("run the command again when PD responds")
 // A warning that blocks most Regions of a running scale-in becomes a problem; in the speed stage, only
 // once the scale-in has stalled. Speed warnings become notes if a problem already blocks most Regions, or
 // if the scale-in has not started and they affect few Regions. A transient wait of a running scale-in is a note
-// until the scale-in has stalled.
+// until the scale-in has stalled. A dead store that is unrepaired is always a problem.
 func (a *analyzer) rankFindings() {
 	blocked := false
 
@@ -113,6 +113,10 @@ func (a *analyzer) rankFindings() {
 		irrelevant := blocked || !a.started && !a.isMostRegions(f.Blocked)
 		if f.Result == warning && f.cause.stage.slows && irrelevant {
 			f.Result = note
+		}
+
+		if f.Name == deadStoreCause && slices.ContainsFunc(f.Stores, func(id cluster.StoreID) bool { return slices.Contains(a.Unrepaired, id) }) {
+			f.Result = problem
 		}
 	}
 

@@ -108,8 +108,12 @@ type Evidence struct {
 	// Pauses has, for each store that ebb has stopped, who paused it and until when.
 	Pauses map[cluster.StoreID]string `json:"pauses,omitempty"`
 
-	// Tuned is set while ebb has raised the store limits. Restored is set between ebb pd restore and ebb
-	// pd resume.
+	// Unrepaired are the failed stores that nobody is removing, and whose failure therefore is a problem. Only ebb diagnose
+	// sets it, because such a failure neither refuses nor explains a scale-in.
+	Unrepaired []cluster.StoreID `json:"unrepaired,omitempty"`
+
+	// Tuned is set while a process of ebb controls the speed, even before it has raised the store limits. Restored is set
+	// between ebb pd restore and ebb pd resume.
 	Tuned    bool `json:"tuned,omitempty"`
 	Restored bool `json:"restored,omitempty"`
 

@@ -55,7 +55,7 @@ var targetStage = stage{
 			check: checkUnmatchedRules,
 		},
 		{
-			Name:  "dead-store",
+			Name:  deadStoreCause,
 			Title: "A store is dead",
 			check: checkSilentStores,
 		},
@@ -95,8 +95,8 @@ var targetStage = stage{
 // causeByFilter maps the PD filter that rejects the target stores to the name of a cause.
 var causeByFilter = map[string]string{
 	placement.LowSpace.String():        "low-space",
-	placement.Down.String():            "dead-store",
-	placement.Disconnected.String():    "dead-store",
+	placement.Down.String():            deadStoreCause,
+	placement.Disconnected.String():    deadStoreCause,
 	placement.SpecialUse.String():      "labels-or-isolation",
 	placement.Isolation.String():       "labels-or-isolation",
 	placement.LabelConstraint.String(): "labels-or-isolation",

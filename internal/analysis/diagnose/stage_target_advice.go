@@ -75,7 +75,7 @@ func (a *analyzer) explainCauseOfNoTarget(f *findingBuilder, groups blockedList,
 			withDanger("if you delete the rule, RECOVER TABLE or FLASHBACK restores the table without it")
 	case cause == unmatchedRuleCause:
 		f.Summary = cannot + a.explainUnmatchedRule(f, h)
-	case cause == "dead-store":
+	case cause == deadStoreCause:
 		explainUnhealthy("{sends|send} no heartbeats", a.describeHeartbeat, a.recoveryAdvice(stores)...)
 		f.withAdvicef("%s", a.waitForDownAdvice(h))
 	case cause == "low-space":

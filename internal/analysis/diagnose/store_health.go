@@ -15,6 +15,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
+const deadStoreCause = "dead-store"
+
 // awaitHeartbeat is the advice for a store whose first heartbeat is not overdue yet.
 const awaitHeartbeat = "check again in 30 seconds; if this persists, check the log of the store"
 
@@ -31,7 +33,7 @@ func checkSilentStores(a *analyzer) {
 		return a.lacksHeartbeats(s) && a.Hosts[s.ID].State == "" && !a.Has(s, cluster.Unconfirmed)
 	})
 
-	staying := unexplained.filter(isUp).without(a.subjects)
+	staying := unexplained.filter(isUp).without(a.subjects.without(a.stores(a.Unrepaired...)))
 
 	// If a Region had lost its majority without these stores, checkUnavailableRegions would have reported them.
 	if dead := a.filterByCondition(cluster.Silent, staying); dead != nil {

@@ -261,6 +261,33 @@ func (c *Replicas) IsLacking() bool { return c != nil && c.Lacking+c.LackingTiFl
 // HasOutage reports whether Regions are known to have no majority. c can be nil.
 func (c *Replicas) HasOutage() bool { return c != nil && c.NoMajority != nil && *c.NoMajority > 0 }
 
+// IsInconclusive reports whether ebb could not rule out an outage, or a failure that is older than a minute. A Region that
+// only has to elect a leader is no outage. c can be nil.
+func (c *Replicas) IsInconclusive() bool {
+	if !c.IsLacking() {
+		return false
+	}
+
+	hasMinority := slices.ContainsFunc(c.Groups, func(g ReplicaGroup) bool { return g.Live < cluster.Majority(g.Wanted) })
+
+	return c.Lacking > 0 && c.NoMajority == nil || c.MajorityUnknown > 0 && hasMinority || c.IsUnconfirmed && c.RecentSilence == 0
+}
+
+// UnrepairedStores returns the stores on which Regions have lacked live replicas for a minute, and that are not leaving.
+// It omits a store that may be serving. c can be nil.
+func (c *Replicas) UnrepairedStores(snap *cluster.Snapshot) []cluster.StoreID {
+	if !c.IsLacking() {
+		return nil
+	}
+
+	return lists.Where(c.FailedStores, func(id cluster.StoreID) bool {
+		s := snap.Store(id)
+		mayServe := snap.Has(s, cluster.Unconfirmed) && s.Doubt != cluster.DoubtStarting
+
+		return s.State == cluster.Up && !s.HasJustFailed(snap.ReadAt) && !mayServe
+	})
+}
+
 // At returns the count at the time of a later snapshot. If peers have left the failed stores since, it is an estimate
 // that has fallen in proportion, except for the Regions that PD cannot repair. c can be nil.
 func (c *Replicas) At(snap *cluster.Snapshot) *Replicas {

@@ -141,7 +141,7 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 			store.Since = status.Since
 		}
 
-		if store.isRemaining() {
+		if store.IsRemaining() {
 			store.WaitingFor = view.waitingFor(&store, ahead, jobs.HasSuccessor(&s))
 			store.describeLimit(own)
 
@@ -160,8 +160,8 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 	return view
 }
 
-// isRemaining reports whether the job still has work for the store.
-func (s StoreView) isRemaining() bool {
+// IsRemaining reports whether the job still has work for the store.
+func (s StoreView) IsRemaining() bool {
 	return !s.IsCancelled() && !s.ApprovalEnded && !s.Phase.HasReached(s.Target)
 }
 

@@ -721,8 +721,16 @@ func statementCases() []oracleCase {
 		return c
 	}
 
+	idleWatch := posingAs("watch").exit(0)
+	afterFirstOf := func(flags string) *testCase {
+		first := posingAs("scale-in --yes " + flags).show(6).start(5).meanwhile(drainedStore(5)).wait(time.Second)
+		return inScenario(first, idleWatch)
+	}
+
 	return []oracleCase{
 		{"exits with 0 while a store is Offline", watch(0), watch(7)},
+		{"exits with 0 while a job has queued store 6", afterFirstOf("-N 5,6 --one-by-one"), afterFirstOf("-N 5")},
+		{"while a Region has no majority", inScenario(idleWatch.given(deadStore(2), deadStore(4))), inScenario(idleWatch.given(deadStore(4)))},
 		{"PD migrates the Regions", ends("Store 5 is Offline, and PD is migrating"), ends("Store 3 is Offline, and PD is migrating")},
 		{"a store is Tombstone", ends("Store 3 is Tombstone."), ends("Store 3 is Offline.")},
 		{"a store is Up again", ends("Stores 3 and 5 are Up again"), ends("Store 5 is Up again")},

@@ -120,8 +120,8 @@ func (o *oracle) checkSuccess(p *process) {
 		o.report(p, invariantSuccess, "it exited with 0, but work is left")
 	}
 
-	if p.line.command() == "watch" && !p.line.has("-N") && slices.ContainsFunc(o.world.storeIDs, p.hasSeenOffline) {
-		o.reportUntruth(p, "exits with 0 while a store is Offline")
+	if p.line.command() == "watch" && !p.line.has("-N") {
+		o.checkNothingToWatch(p)
 	}
 
 	for _, id := range p.audit.targets {
@@ -131,6 +131,29 @@ func (o *oracle) checkSuccess(p *process) {
 
 		if !p.audit.unselected[id] {
 			o.checkGoal(p, id)
+		}
+	}
+}
+
+// checkNothingToWatch is called when a watch without -N has exited with 0.
+func (o *oracle) checkNothingToWatch(p *process) {
+	if slices.ContainsFunc(o.world.storeIDs, p.hasSeenOffline) {
+		o.reportUntruth(p, "exits with 0 while a store is Offline")
+	}
+
+	_, noMajorityThen := p.audit.checkpoint.countLacking()
+	if _, noMajority := o.world.snapshot().countLacking(); noMajority > 0 && noMajorityThen > 0 {
+		o.reportUntruth(p, "exits with 0 while a Region has no majority")
+	}
+
+	for _, id := range o.world.storeIDs {
+		isQueued := func(a *approval) bool {
+			hasStarted := a.by.audit.startedAt.Before(p.audit.startedAt) && len(a.by.audit.started) > 0
+			return hasStarted && a.queue != nil && !slices.ContainsFunc(a.queue, o.mayHaveLeftJob)
+		}
+
+		if o.world.snapshot().isUp(id) && slices.ContainsFunc(o.jobsOf(id), isQueued) {
+			o.reportUntruth(p, "exits with 0 while a job has queued store %d", id)
 		}
 	}
 }

@@ -142,6 +142,10 @@ func (o *oracle) checkStatus(p *process, stdout string) {
 		}
 	}
 
+	if _, noMajority := o.world.snapshot().countLacking(); noMajority > 0 && p.line.command() == "watch" && p.exitCode == 0 {
+		o.reportUntruth(p, "exits with 0 while a Region has no majority")
+	}
+
 	o.compareStores(p, all.Stores)
 	o.compareReplicas(p, all.Replicas)
 	o.compareRebuilds(p, all.Rebuilds)
