@@ -55,8 +55,10 @@ const (
 	diskFiles = `LOCK|space_placeholder_file|\.disk_latency_inspector\.tmp|\.[a-z_]*fail_fast_probe\.tmp`
 	// raftLogFiles are from raft-engine for TiKV 6.5 to 8.5, format.rs.
 	raftLogFiles = diskFiles + `|[0-9]+\.(raftlog|rewrite|raftlog\.reserved)`
+	// notADate matches the numbers from 20,000,000 to 20,999,999 that have no month or no day, unlike 20260131.
+	notADate = `20[0-9]{2}((00|1[3-9]|[2-9][0-9])[0-9]{2}|[0-9]{2}(00|3[2-9]|[4-9][0-9]))`
 	// walFiles, manifestFiles and rocksDBFiles are from TiKV's RocksDB, file/filename.cc.
-	walFiles      = `([0-9]{6,7}|([013-9][0-9]|2[1-9])[0-9]{6,})\.log` // but not a date, such as 20260131.log
+	walFiles      = `([0-9]{6,7}|[0-9]{9}|` + notADate + `|([013-9][0-9]|2[1-9])[0-9]{6,})\.log`
 	manifestFiles = `CURRENT|MANIFEST-[0-9]+|[0-9]+\.dbtmp(\.plain)?`
 	rocksDBData   = diskFiles + `|` + walFiles + `|` + manifestFiles + `|OPTIONS-[0-9]+(\.dbtmp)?|[0-9]+\.sst|LOG(\.old\.[0-9]+)?`
 	rocksDBFiles  = rocksDBData + `|IDENTITY`
