@@ -31,7 +31,7 @@ func (c *crash) String() string {
 	state := "CrashLoopBackOff after " + humanize.Plural(int(c.container.RestartCount), "restart")
 
 	if c.fatal != "" {
-		return state + ": " + liveness.DescribeStartError(c.fatal)
+		return state + ": " + liveness.ClassifyError(c.fatal).Summary
 	}
 
 	if end := c.container.LastTerminationState.Terminated; end != nil {

@@ -130,7 +130,7 @@ func TestSilentStoreHostIsInspected(t *testing.T) {
 			log: fmt.Sprintf(tried,
 				`Engine(Other(\"[components/raftstore/src/store/fsm/store.rs:1331]: \\\"[region 2] the moon is full\\\"\"))`),
 		},
-			`"failed to start raft_server: [region 2] the moon is full"`},
+			`"failed to start raft_server: Engine(Other(""[region 2] the moon is full""))"`},
 		"full disk": {&unitStateHosts{
 			unit: "ActiveState=activating",
 			log: "full 0 2516582 /tidb-data\n" + strings.Repeat(fmt.Sprintf(tried,

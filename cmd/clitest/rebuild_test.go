@@ -56,7 +56,9 @@ func damageStore(base *removal) *rebuild {
 	r.editTopology("  - host: 127.9.8.1\n", "")
 	r.host.shell(`own /nvme/raft/0000000000000001.raftlog; : >/nvme/raft/notes; mkdir -p $deploy/conf
 printf '[raft-engine]\ndir = "/nvme/raft"\n' >$deploy/conf/tikv.toml
-echo "[$(date '+%Y/%m/%d %T').000 +00:00] [FATAL] [server.rs:1] [\"Corruption: bad block\"]" >>$deploy/log/tikv.log`)
+mkdir -p $deploy/bin; printf %s "$1" >$deploy/bin/tikv-server; chmod u+x $deploy/bin/tikv-server $deploy/scripts/run_tikv.sh
+echo "[$(date '+%Y/%m/%d %T').000 +00:00] [FATAL] [server.rs:1] [\"Corruption: bad block\"]" >>$deploy/log/tikv.log`,
+		readText(r.t, "testdata/finish/tikv-server"))
 
 	return r
 }
@@ -243,16 +245,6 @@ func TestRebuildFollowsDiagnosis(t *testing.T) {
 	r.verify()
 
 	r.deleteOldCopy(output)
-}
-
-// A real TiKV can exit before it has written its FATAL line.
-func TestDiagnoseOffersRebuildWithoutFatalLine(t *testing.T) {
-	r := newRebuild(t)
-	r.host.shell(`sed -i /FATAL/d $deploy/log/tikv.log
-mv $(command -v systemctl) /run/systemctl
-tool systemctl '/run/systemctl "$@" | sed "s/^ActiveState=.*/ActiveState=activating/; s/^MainPID=.*/MainPID=0/"'`)
-	r.run("diagnose", false, "-N 4 --rebuild --dry-run")
-	r.run(rebuildCommand+" --dry-run", true, "keeps restarting")
 }
 
 // A real TiKV registers some seconds before its first heartbeat.

@@ -22,11 +22,13 @@ listeners='$2 == "local_address" { ok = 1 } $4 == "0A" { print "listener " $2 " 
 awk "$listeners" /proc/net/tcp || exit
 [ ! -e /proc/net/tcp6 ] || awk "$listeners" /proc/net/tcp6 || exit
 
+properties=LoadState,ActiveState,UnitFileState,FragmentPath,ExecStart,User,LimitNOFILE,MainPID,StateChangeTimestamp
+properties=$properties,NRestarts,Result,ExecMainStartTimestamp,ExecMainCode,ExecMainStatus
 main= main_unit=
 for unit; do
   case $unit in /* | [%=]*) continue ;; esac
   echo "unit $unit"
-  said=$(ctl show --property=LoadState,ActiveState,UnitFileState,FragmentPath,ExecStart,MainPID,StateChangeTimestamp,NRestarts,Result -- "$unit") || exit
+  said=$(ctl show --property=$properties -- "$unit") || exit
   say "$said"
   [ ! -e "$units/$unit.ebb-fenced" ] || say "$(sed -n 's/^ExecStart=/Fenced=/p' "$units/$unit.ebb-fenced" 2>/dev/null)"
   [ -n "$main" ] || main_unit=$unit main=$(say "$said" | sed -n 's/^MainPID=//p')
@@ -191,18 +193,18 @@ search_log() {
   [ ! -f "$2" ] || tail -c 30000000 "$2" | grep -aE -e "$3" | tail -n 500 | cut -c 1-1500 | sed "s/^/$1 /"
 }
 
-# Prints the log lines that record the result of a start, and the last line of standard error if it is
-# newer than the log. A store that cannot write its log reports the reason there. A healthy start writes
-# deprecated settings there (TiKV 8.5, src/config/mod.rs), and the names of the logs (TiFlash 6.5 to 8.5, BaseDaemon.cpp).
+# Prints the log lines that record a start or its result, and the end of standard error if it is newer than the log.
+# A store that cannot write its log reports the reason there.
 logs() {
   for log in tikv.log tiflash_tikv.log; do
-    search_log log "$1/$log" 'TiKV is ready to serve|FATAL'
+    search_log log "$1/$log" 'Welcome to TiKV|TiKV is ready to serve|FATAL'
   done
+  search_log log "$1/tiflash.log" 'Welcome to TiFlash'
   search_log exception "$1/tiflash_error.log" '^[^]]*] \[(FATAL]|ERROR] \[(Exception\.cpp:|<unknown>)|ERROR].*Server::main)'
   for log in "$1/tikv" "$1/tiflash"; do
     [ -f "${log}_stderr.log" ] && [ ! "$log.log" -nt "${log}_stderr.log" ] || continue
     date -r "${log}_stderr.log" '+stderr-time %F %T'
-    tail -n 20 "${log}_stderr.log" | grep -a . | tail -n 1 | sed -E '/^(Logging|deprecated configuration,|override log[.a-z_]*) /d; s/^/stderr /'
+    tail -n 200 "${log}_stderr.log" | cut -c 1-1500 | sed 's/^/stderr /'
   done
 }
 

@@ -149,7 +149,7 @@ func TestInspectReadsLog(t *testing.T) {
 		wantError   string
 	}{
 		"in vain":   {ready + failed, "", 2, "the last one"},
-		"succeeded": {failed + ready, "", 0, ""},
+		"succeeded": {failed + line(0, "INFO", "TiKV is ready to serve"), "", 0, ""},
 		"as JSON": {
 			`{"time":"2026/12/22 09:16:00.123 +08:00","level":"FATAL","message":"no space"}` + "\n",
 			"",

@@ -3,14 +3,14 @@ package host
 import (
 	"cmp"
 	"context"
-	_ "embed" // for the script
-	"encoding/json"
+	"math"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"ebb/internal/analysis/liveness"
+	"ebb/internal/x/lists"
 	"ebb/topology"
 )
 
@@ -35,13 +35,14 @@ func (d *Deployment) Process(v *Facts, now time.Time) liveness.Process {
 	p := liveness.Process{
 		Name:      d.Instance.ManageHost,
 		Unit:      d.Instance.Unit,
+		Node:      d.Instance.ID,
+		Cluster:   d.Cluster.Topology.ClusterName,
+		DeployDir: d.Instance.DeployDir,
 		LogDir:    d.Instance.LogDir,
 		UserUnits: d.HasUserUnits(),
 		State:     v.Unit["LoadState"],
 		Since:     v.parseTime(v.Unit["StateChangeTimestamp"], now),
 		PID:       parseInt(v.Unit["MainPID"]),
-		Restarts:  parseInt(v.Unit["NRestarts"]), // systemd 235 and later
-		Result:    v.Unit["Result"],
 		Unmounted: v.UnmountedDisk(d.OwnDirs),
 		Stopped:   strings.ContainsAny(v.Value("stuck"), "Tt"),
 	}
@@ -70,7 +71,8 @@ func (d *Deployment) Process(v *Facts, now time.Time) liveness.Process {
 		}
 	}
 
-	v.readLog(&p, now)
+	v.readExit(&p)
+	v.readStarts(&p, now)
 
 	// A process that still exists after logging a disk probe timeout is blocked on the disk.
 	gaveUp := p.Running && !p.Since.After(p.LastTry) && strings.Contains(p.LastError, "disk probe timed out")
@@ -80,47 +82,183 @@ func (d *Deployment) Process(v *Facts, now time.Time) liveness.Process {
 	return p
 }
 
-// readLog counts the failed starts since the store was last ready.
-func (v *Facts) readLog(p *liveness.Process, now time.Time) {
+// readExit sets how the latest start has ended. ExecMainCode is 1 after an exit, and 2 or 3 after a signal (waitid(2)).
+// The signal of a stopped unit is the one that has stopped it.
+func (v *Facts) readExit(p *liveness.Process) {
+	p.OutOfMemory = !p.Running && v.Unit["Result"] == "oom-kill"
+
+	switch status := parseInt(v.Unit["ExecMainStatus"]); {
+	case p.Running, p.IsDown():
+	case parseInt(v.Unit["ExecMainCode"]) > 1:
+		p.Signal = status
+	default:
+		p.ExitStatus = status
+	}
+}
+
+const (
+	// minRestartDelay is the shortest time between the output of two starts. tiup's units have RestartSec=15s.
+	minRestartDelay = 10 * time.Second
+	// maxLoopGap is the longest time from an error, or from a short run, to the next start of the same crash loop.
+	maxLoopGap = 3 * time.Minute
+	// startGrace is how much longer than the failed starts a process must run before their error is outdated.
+	startGrace = time.Minute
+)
+
+// A crashLoop is the series of starts since the store was ready, or was started by hand.
+type crashLoop struct {
+	// starts are the times of the starts that the logs show, including earlier loops.
+	starts []time.Time
+	// latest is the time of the latest start, or zero if it is unknown.
+	latest time.Time
+	// restarts is the number of automatic restarts since the last start by hand. It can include those of earlier loops.
+	restarts int
+	// wasKilled is set if a signal has ended the latest start.
+	wasKilled bool
+}
+
+// startsAfter returns the starts that are later than a time.
+func (l *crashLoop) startsAfter(at time.Time) []time.Time {
+	return lists.Where(l.starts, func(start time.Time) bool { return start.After(at) })
+}
+
+// includes reports whether an error that was written at a time explains the latest start. On a busy host, TiKV
+// loses nine of ten FATAL lines, so many starts can lie between them.
+func (l *crashLoop) includes(at time.Time) bool {
+	if !at.Before(l.latest) {
+		return true
+	}
+
+	later := l.startsAfter(at)
+
+	for _, start := range append(later, l.latest) {
+		if start.Sub(at) > maxLoopGap {
+			return false
+		}
+
+		at = start
+	}
+
+	return !l.wasKilled && max(1, len(later)) <= l.restarts
+}
+
+// readStarts sets the fields of p that describe its starts.
+func (v *Facts) readStarts(p *liveness.Process, now time.Time) {
+	loop := crashLoop{
+		latest:    v.parseTime(v.Unit["ExecMainStartTimestamp"], now),
+		restarts:  math.MaxInt32,
+		wasKilled: p.Signal != 0 || p.OutOfMemory,
+	}
+
+	if p.Running {
+		loop.latest = p.Since
+	}
+
+	if count, ok := v.Unit["NRestarts"]; ok { // systemd 235 and later
+		loop.restarts, p.Restarts = parseInt(count), parseInt(count)
+	}
+
+	failures := v.readLog(p, &loop, now)
+	if exceptions := v.readExceptions(p, now); exceptions != nil {
+		failures = exceptions
+	}
+
+	if !loop.includes(p.LastTry) {
+		p.LastError = ""
+	}
+
+	tries := loop.startsAfter(p.Ready)
+	if len(failures) > len(tries) { // a higher log level hides the starts
+		tries = failures
+	}
+
+	if v.readStderr(p, &loop, now) { // such starts do not reach the log
+		tries = nil
+	}
+
+	if tries = tries[max(0, len(tries)-1-loop.restarts):]; len(tries) > 0 {
+		p.Tries, p.FirstTry, p.Restarts = len(tries), tries[0], len(tries)-1
+	}
+
+	var period time.Duration // of the loop
+
+	if n := len(tries); n > 1 {
+		period = tries[n-1].Sub(tries[n-2])
+	}
+
+	if p.Running && now.Sub(p.Since) > period+startGrace { // this start has left the loop
+		p.Restarts = 0
+	}
+
+	p.IsErrorEarlier = p.LastError != "" && p.LastTry.Before(loop.latest)
+
+	if isErrorOutdated(p, &loop, now) {
+		p.OutdatedError, p.LastError, p.IsErrorEarlier = p.LastError, "", false
+	}
+}
+
+// isErrorOutdated reports whether p.LastError no longer describes the process.
+func isErrorOutdated(p *liveness.Process, loop *crashLoop, now time.Time) bool {
+	isFixable := !p.Cause().IsPermanent()
+
+	if !p.Running || !p.IsErrorEarlier {
+		return p.IsDown() && isFixable
+	}
+
+	var lifetime time.Duration // of the start that has failed
+
+	if earlier := len(loop.starts) - len(loop.startsAfter(p.LastTry)); earlier > 0 && loop.starts[earlier-1].After(p.Ready) {
+		lifetime = p.LastTry.Sub(loop.starts[earlier-1])
+	}
+
+	return (isFixable && p.Restarts <= 1) || now.Sub(p.Since) > lifetime+startGrace
+}
+
+// readLog reads the starts and their results, and returns the times of the failures since the store was ready.
+func (v *Facts) readLog(p *liveness.Process, loop *crashLoop, now time.Time) (failures []time.Time) {
+	var lastingReady time.Time // a start that fails soon after it is ready does not end the loop
+
 	for _, line := range v.Lines["log"] {
 		entry := parseLog(line)
 		at := v.parseTime(entry.Time, now)
 
 		switch {
-		case strings.Contains(entry.Message, "TiKV is ready to serve"):
-			p.Ready, p.Tries, p.LastError = at, 0, ""
-
 		case entry.Level == "FATAL":
-			p.Tries++
-			if p.Tries == 1 {
-				p.FirstTry = at
+			p.LastTry, p.LastError, failures = at, entry.Message, append(failures, at)
+		case strings.Contains(entry.Message, "TiKV is ready to serve"):
+			p.Ready, p.LastError, failures = at, "", nil
+		case strings.HasPrefix(entry.Message, "Welcome to "):
+			if at.Sub(p.Ready) > maxLoopGap {
+				lastingReady = p.Ready
 			}
 
-			p.LastTry, p.LastError = at, entry.Message
+			p.Ready, loop.starts = lastingReady, append(loop.starts, at)
 		}
 	}
 
-	v.readExceptions(p, now)
-	v.readStderr(p, now)
-
-	if p.IsErrorOutdated(now) {
-		p.OutdatedError = p.LastError
-		p.LastError, p.Tries, p.FirstTry, p.LastTry = "", 0, time.Time{}, time.Time{}
-	}
+	return failures
 }
 
-// minRestartDelay is the shortest time between the output of two starts. tiup's units have RestartSec=15s.
-const minRestartDelay = 10 * time.Second
+// readStderr takes the end of standard error for the last error, unless the log has the reason of the latest start, and
+// reports whether it did. A start that fails before it has opened its logs writes only there (TiKV 8.5, setup.rs).
+func (v *Facts) readStderr(p *liveness.Process, loop *crashLoop, now time.Time) bool {
+	words := liveness.FindLastError(v.Lines["stderr"]) // only reported if newer than the log
+	at := v.parseTime(v.Value("stderr-time"), now)
+	hasSurvived := p.Running && !at.Before(loop.latest)
 
-// readStderr reports the last line of standard error, unless the log has the reason of the latest start. A start
-// that fails before it has opened its logs, as on a read-only data disk, writes only there (TiKV 8.5, setup.rs).
-func (v *Facts) readStderr(p *liveness.Process, now time.Time) {
-	line := v.Value("stderr") // only reported if newer than the log
-	isFromLaterStart := !p.Running && v.parseTime(v.Value("stderr-time"), now).Sub(p.LastTry) >= minRestartDelay
-
-	if line != "" && (p.LastError == "" || isFromLaterStart && liveness.Supersedes(line, p.LastError)) {
-		p.LastError, p.Tries, p.FirstTry = line, 0, time.Time{}
+	if words == "" || hasSurvived || !loop.includes(at) {
+		return false
 	}
+
+	// An unknown line can be noise from the exit, so it does not hide a permanent error.
+	isNoise := liveness.FindKnownError(words) == "" && p.Cause().IsPermanent()
+	if p.LastError != "" && (at.Sub(p.LastTry) < minRestartDelay || isNoise) {
+		return false
+	}
+
+	p.LastTry, p.LastError = at, words
+
+	return true
 }
 
 // maxExitDelay is the longest time from a fatal exception to the last change in the state of the unit. The process
@@ -130,11 +268,13 @@ const maxExitDelay = 2 * time.Minute
 // exceptionWrapping matches the code before the reason of an exception, and the stack trace after it.
 var exceptionWrapping = regexp.MustCompile(`(?s)^.*?DB::\w*Exception: |, (e\.what\(\) = |[Ss]tack trace:).*`)
 
-// readExceptions reports the exception that has ended the engine of a TiFlash, unless its proxy has failed since.
+// readExceptions reports the exception that has ended the engine of a TiFlash, unless its proxy has failed since, and
+// returns the times of its occurrences.
+//
 // TiFlash logs the exceptions that it survives in the same way (6.5 to 8.5, Exception.cpp), so only the last one
 // before the end of a process counts, with its earlier occurrences. An exception that nothing catches during the start
 // has the source position <unknown> (seen in 8.5.1).
-func (v *Facts) readExceptions(p *liveness.Process, now time.Time) {
+func (v *Facts) readExceptions(p *liveness.Process, now time.Time) []time.Time {
 	var reason string
 	var last time.Time
 
@@ -153,13 +293,14 @@ func (v *Facts) readExceptions(p *liveness.Process, now time.Time) {
 		occurrences[reason] = append(occurrences[reason], at)
 	}
 
-	explainsExit := p.Since.Sub(last) <= maxExitDelay && p.Result != "oom-kill"
+	explainsExit := p.Since.Sub(last) <= maxExitDelay && !p.OutOfMemory && p.Signal != liveness.SignalKill
 	if !explainsExit || !last.After(p.LastTry) {
-		return
+		return nil
 	}
 
 	p.LastError, p.LastTry = reason, last
-	p.Tries, p.FirstTry = len(occurrences[reason]), occurrences[reason][0]
+
+	return occurrences[reason]
 }
 
 var localTime = regexp.MustCompile(`\d+-\d+-\d+ \d+:\d+:\d+`)
@@ -179,18 +320,25 @@ func (v *Facts) parseTime(text string, now time.Time) time.Time {
 
 type logEntry struct{ Time, Level, Message string }
 
-// parseLog parses a TiKV log line in JSON or in the format "[time] [LEVEL] [file:line] [message] ...". The
-// line may be truncated.
-func parseLog(line string) (entry logEntry) {
-	parts := strings.SplitN(line, "] [", 4)
-	if json.Unmarshal([]byte(line), &entry) == nil || len(parts) < 4 {
-		return entry
+// A log line is JSON, or has the format "[time] [LEVEL] [file:line] [message] ...". The groups are the time, the level,
+// a quoted message and a plain one. The patterns also match a truncated line.
+var (
+	textLogLine = regexp.MustCompile(`^\[([^]]*)\] \[(\w+)\] \[[^]]*\] \[(?:"((?:[^"\\]|\\.)*)|([^]]*))`)
+	jsonLogLine = regexp.MustCompile(`^\{"time":"([^"]*)","level":"(\w+)".*?"message":"((?:[^"\\]|\\.)*)()`)
+)
+
+// parseLog parses a line of TiKV's log. It returns the zero value for any other line.
+func parseLog(line string) logEntry {
+	match := textLogLine.FindStringSubmatch(line)
+	if match == nil {
+		match = jsonLogLine.FindStringSubmatch(line)
 	}
 
-	message := strings.TrimSuffix(parts[3], "]")
-	if quoted, err := strconv.QuotedPrefix(message); err == nil {
-		message, _ = strconv.Unquote(quoted)
+	if match == nil {
+		return logEntry{}
 	}
 
-	return logEntry{Time: parts[0], Level: parts[1], Message: message}
+	message, _ := strconv.Unquote(`"` + match[3] + `"`)
+
+	return logEntry{Time: match[1], Level: match[2], Message: strings.ReplaceAll(cmp.Or(message, match[3], match[4]), "\n", " ")}
 }

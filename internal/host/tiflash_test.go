@@ -187,7 +187,7 @@ func TestInspectReadsExceptionOfRealTiFlash(t *testing.T) {
 	// Every start writes those lines to standard error.
 	h.WriteFile(dir+"/tiflash_error.log", "")
 
-	if p := h.Process(hosttest.DeployedIn(dir)); !p.HasUnexplainedExit() {
+	if p := h.Process(hosttest.DeployedIn(dir)); p.LastError != "" {
 		t.Errorf("got %q without an exception", p.LastError)
 	}
 }

@@ -35,6 +35,7 @@ var failedStarts = []struct{ log, summary, next string }{
 		"--pd",
 	},
 	{"lock /data/db failed, maybe another instance is using this directory.", "another process uses", "ss -tlnp"},
+	{`failed to build server: BindFail("0.0.0.0", 20160)`, "cannot listen on its port", "ss -tlnp"},
 	{"failed to bind status server: Address already in use (os error 98)", "another process uses its port", "ss -tlnp"},
 	{"failed to create dir /data/snap: Permission denied (os error 13)", "permission denied", "the owner of the store's directories"},
 	{"version should compatible with version 8.5.0, got 7.5.0", "its version is older", "upgrade TiKV"},
@@ -42,7 +43,7 @@ var failedStarts = []struct{ log, summary, next string }{
 	{
 		"data dir have been changed, former data dir is /data, current data dir is /data2, please check if it is expected.",
 		"its directories were changed",
-		"restore the previous directories",
+		"their previous values",
 	},
 	{"thread 'main' has an unheard-of problem", "an unheard-of problem", "log/tikv.log"},
 	{

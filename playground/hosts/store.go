@@ -27,6 +27,8 @@ while [ $# -gt 0 ]; do
 	--status-addr) status=$2 ;;
 	--pd) pd=$2 ;;
 	--data-dir) data=$2 ;;
+	--version) exec echo "Release Version:   8.5.7" ;;
+	--config-check) exec echo "config check successful" ;;
 	esac
 	shift
 done

@@ -73,15 +73,14 @@ var aliasPattern = regexp.MustCompile(`^(https?://)?[a-z_]+-\d+(:\d+)?$`)
 // the first invalid value. It checks the decoded evidence and not the file, because the decoder accepts
 // several spellings of a field name.
 func validateEvidence(ev *Evidence) (*Evidence, error) {
-	for id, h := range ev.Hosts {
-		if h.PID < 0 { // kill would signal a group of processes
-			return nil, fmt.Errorf("invalid process ID %d of store %d", h.PID, id)
-		}
+	processes := slices.AppendSeq(slices.Collect(maps.Values(ev.Hosts)), maps.Values(ev.NewStores))
+	for _, n := range ev.Unjoined {
+		processes = append(processes, n.Process)
 	}
 
-	for _, n := range ev.Unjoined {
-		if n.Process.PID < 0 {
-			return nil, fmt.Errorf("invalid process ID %d of node %q", n.Process.PID, n.Address)
+	for _, h := range processes {
+		if h.PID < 0 { // kill would signal a group of processes
+			return nil, fmt.Errorf("invalid process ID %d", h.PID)
 		}
 	}
 
@@ -233,7 +232,7 @@ func (a aliases) redactString(field, text string, parent map[string]any) string 
 		return a.aliasFor("label", text)
 	case "brief", "steps", "step":
 		return splitKeys.ReplaceAllString(text, "$1...")
-	case "last_error":
+	case "last_error", "outdated_error":
 		if words := liveness.FindKnownError(text); words != "" {
 			return words
 		}

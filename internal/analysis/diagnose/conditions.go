@@ -303,15 +303,18 @@ func (a *analyzer) hungDiskAdvice(s *cluster.Store) advice.Advice {
 
 // checkProcesses reports the silent stores for which host inspection found a reason.
 func checkProcesses(a *analyzer) {
-	if len(a.Hosts) == 0 {
+	if len(a.Hosts)+len(a.NewStores) == 0 {
 		a.skip("PD receives heartbeats from every store")
 	}
+
+	a.reportFailingNewStores()
 
 	allSurvive := a.canSpareDeadStores()
 
 	for _, explained := range liveness.ExplainSilentStores(liveness.ProcessesOfDeadStores(a.Snapshot, a.Hosts), a.clusterArgs()) {
 		stores := a.stores(explained.Stores...)
 		first := explained.Stores[0]
+		process := a.Hosts[first]
 
 		f := a.report(problem, "%s", explained.Summary)
 
@@ -331,7 +334,7 @@ func checkProcesses(a *analyzer) {
 			f.Result = warning
 			f.withEvidence(mayBeNeeded)
 
-		case allSurvive && liveness.IsDataDamaged(a.Hosts[first].LastError) && a.lacksTargets(stores):
+		case allSurvive && process.IsDamaged() && a.lacksTargets(stores):
 			f.withEvidence("every Region has a live majority without it, but no other store can take its Regions")
 			f.Remediation = a.recommendRebuild(stores[:1])
 
@@ -340,15 +343,15 @@ func checkProcesses(a *analyzer) {
 			f.Summary += humanize.Inflect(len(stores), needNotStart)
 			f.Remediation = advice.Advice{}
 
-		case allSurvive && liveness.IsDataDamaged(a.Hosts[first].LastError):
+		case allSurvive && process.IsDamaged():
 			f.withEvidence("every Region has a live majority without it, so its data is not needed").
 				withAdvice(a.recommend(advice.ScaleIn, stores, advice.ThenPrune))
 
 		default:
 			f.withEvidence("%s", humanize.Inflect(len(up), a.describeReplacement(up)))
 
-			if removal := a.offerRemoval(a.Hosts[first], up); allSurvive && !removal.IsZero() {
-				f.Remediation = addAlternative(f.Remediation, removal)
+			if condition := process.RemovalCondition(); allSurvive && condition != "" {
+				f.Remediation = addAlternative(f.Remediation, advice.New("%s: %v", condition, a.recommendRemoval(up)))
 			}
 		}
 	}
@@ -371,20 +374,6 @@ func (a *analyzer) warnOfSystemDisks() {
 				withAdvice(advice.New("keep it from starting: %v", a.recommend(advice.Fence, storeList{s})))
 		}
 	}
-}
-
-// offerRemoval returns the alternative to a repair of the process, or no advice if its fault calls for none.
-func (a *analyzer) offerRemoval(process liveness.Process, stores storeList) advice.Advice {
-	switch {
-	case process.RemovalCondition() != "":
-		return advice.New("%s: %v", process.RemovalCondition(), a.recommendRemoval(stores))
-	case !process.HasUnknownFault():
-		return advice.Advice{}
-	case a.lacksTargets(stores):
-		return advice.New("if it cannot be repaired, %v", a.recommendRebuild(stores[:1]))
-	}
-
-	return advice.New("if it cannot be repaired: %v", a.recommend(advice.ScaleIn, stores, advice.ThenPrune))
 }
 
 // lacksTargets reports whether silent stores have, or are to receive, replicas that no other store can take.

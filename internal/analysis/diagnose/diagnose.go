@@ -15,6 +15,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
@@ -144,6 +145,16 @@ func Run(ev *Evidence) *Report {
 	a.adviseRestoringZones()
 	a.rankFindings()
 
+	failing := a.filterByCondition(cluster.Dead, a.planned).filter(func(s *cluster.Store) bool {
+		process := a.Hosts[s.ID]
+		return process.IsFailing() && process.Unmounted == ""
+	})
+
+	for _, s := range failing {
+		process := a.Hosts[s.ID]
+		r.preflightFindings = append(r.preflightFindings, process.WarnBeforeRemoval(s.ID, a.clusterArgs()))
+	}
+
 	for _, f := range a.found {
 		r.Causes = append(r.Causes, f.Finding)
 
@@ -151,7 +162,8 @@ func Run(ev *Evidence) *Report {
 			f.cause.Result, f.cause.Reason = f.Result, ""
 		}
 
-		if f.Result != note {
+		isWarnedOf := f.Name == liveness.ProcessFailure && failing != nil && a.stores(f.Stores...).without(failing) == nil
+		if f.Result != note && !isWarnedOf {
 			r.preflightFindings = append(r.preflightFindings, f.asPreflight())
 		}
 	}

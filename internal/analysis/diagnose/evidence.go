@@ -146,6 +146,8 @@ type Evidence struct {
 
 	// Hosts holds the inspected process state of the stores that send no heartbeats.
 	Hosts map[cluster.StoreID]liveness.Process `json:"hosts,omitempty"`
+	// NewStores has the process of each rebuild's new store until it has sent a heartbeat, by the ID of the old store.
+	NewStores map[cluster.StoreID]liveness.Process `json:"new_stores,omitempty"`
 }
 
 // Subjects holds the stores under diagnosis and statistics of their Regions. A subject store that is still

@@ -25,6 +25,17 @@ func (a *analyzer) findAwaitedRebuild(h placement.BlockedRegions) *advice.Rebuil
 	return nil
 }
 
+// reportFailingNewStores reports the rebuilds whose new store fails to start.
+func (a *analyzer) reportFailingNewStores() {
+	for _, old := range a.all {
+		if process := a.NewStores[old.ID]; process.IsFailing() {
+			explained := process.Explain(fmt.Sprintf("the new store in place of store %d", old.ID), a.clusterArgs())
+			f := a.report(problem, "%s", explained.Summary).withBlocked(a.blocked.onStores(old.ID).countRegions().Count)
+			f.withAdvice(explained.Remediation).Evidence = explained.Evidence
+		}
+	}
+}
+
 // isRebuilt reports whether the unit of a store belongs to a new store, so that the operator cannot start the old one.
 func (a *analyzer) isRebuilt(s *cluster.Store) bool {
 	return s.PhysicallyDestroyed && a.Works[s.ID].Rebuilds

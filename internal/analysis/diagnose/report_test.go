@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/liveness"
 	"ebb/pdclient/cluster"
 )
 
@@ -62,6 +63,8 @@ func TestPreflightChecks(t *testing.T) {
 		given("half done for a moment", `ok`, addRegionOn(5, 1, 2, 3), lastRegionInJointState),
 		given("others restart", `ok`, singleRegionOn(5, 1, 2), noHeartbeatFor(30*second, 3, 4)),
 		given("another is dead", `ok dead-store note`, singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 4)),
+		given("it fails to start", `ok process-failure warning ( dead-store \w+ )?$`, singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 5),
+			hostProcess(5, liveness.Process{State: "activating", LastError: "BindFail"})),
 		given("all are busy", `ok busy-targets warning`, busyStores(1, 2, 3, 4)),
 		given("an early Tombstone", `ok early-tombstone warning`, tombstoneStore8, addRegionOn(8, 1, 2)),
 		given("no list for the machine count", `ok shared-machine note $`, store2OnHost1, regionListFails(1)),

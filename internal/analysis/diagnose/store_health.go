@@ -102,7 +102,7 @@ func (a *analyzer) adviseRestoringZones() {
 
 // isHostDead reports whether a store is dead, and its host is not known to respond.
 func (a *analyzer) isHostDead(s *cluster.Store) bool {
-	return a.Has(s, cluster.Dead) && a.Hosts[s.ID].State == "" && !a.Hosts[s.ID].IsReachable
+	return a.Has(s, cluster.Dead) && a.Hosts[s.ID].State == "" && !a.Hosts[s.ID].IsReachable && !a.isRebuilt(s)
 }
 
 // adviseFirst adds a first alternative to the findings that name one of the stores, or lack targets for its Regions.

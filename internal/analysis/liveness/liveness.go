@@ -63,7 +63,7 @@ func WeighProcesses(snap *cluster.Snapshot, hosts map[cluster.StoreID]Process) *
 
 	for _, s := range weighed.With(cluster.Silent) {
 		switch h := hosts[s.ID]; {
-		case h.State == "", s.Doubt == cluster.DoubtStarting && !h.DiskHangs && h.LastError == "":
+		case h.State == "", s.Doubt == cluster.DoubtStarting && !h.DiskHangs && h.LastError == "" && !h.IsFailing():
 		case h.DiskTimedOut && h.Running && !h.Stopped && !h.DiskHangs: // the host adds no evidence
 		case h.IsServing() && !h.Ready.Before(h.Since) && snap.ReadAt.Sub(h.Ready) < firstHeartbeatTime:
 			s.Doubt = cluster.DoubtStarting

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,8 +22,12 @@ import (
 type Process struct {
 	Name string `json:"host,omitempty"`
 	Unit string `json:"unit,omitempty"`
-	// LogDir is the log directory that the topology names.
-	LogDir string `json:"log_dir,omitempty"`
+	// Node is the tiup ID of the instance, and Cluster tiup's name of its cluster, or "".
+	Node    string `json:"address,omitempty"`
+	Cluster string `json:"cluster,omitempty"`
+	// DeployDir and LogDir are the directories that the topology names.
+	DeployDir string `json:"deploy_dir,omitempty"`
+	LogDir    string `json:"log_dir,omitempty"`
 
 	// Err is the reason the host could not be inspected.
 	Err string `json:"err,omitempty"`
@@ -46,21 +49,25 @@ type Process struct {
 	// DiskTimedOut is set if the files of the store could not be read in time. The disk can be slow or hung.
 	DiskTimedOut bool `json:"disk_timed_out,omitempty"`
 
-	// Ready is when the store last became ready. Since then it has failed to start Tries times, between
-	// FirstTry and LastTry. LastError is the last FATAL line of its log, the exception that ended a TiFlash, or the
-	// last line of its standard error. Tries does not count the starts that have left only such a line.
-	Ready     time.Time `json:"ready,omitzero"`
-	Tries     int       `json:"tries,omitempty"`
-	FirstTry  time.Time `json:"first_try,omitzero"`
-	LastTry   time.Time `json:"last_try,omitzero"`
-	LastError string    `json:"last_error,omitempty"`
-
-	// OutdatedError is the last FATAL line of the log if LastError omits it; see [Process.IsErrorOutdated].
+	// The following fields describe the starts. Ready is when the store last became ready. The logs show Tries starts
+	// of the current crash loop, from FirstTry on. Restarts counts the automatic restarts, also if they log nothing.
+	Ready    time.Time `json:"ready,omitzero"`
+	Tries    int       `json:"tries,omitempty"`
+	FirstTry time.Time `json:"first_try,omitzero"`
+	Restarts int       `json:"restarts,omitempty"`
+	// LastError is the last FATAL message of the loop, the exception that ended a TiFlash, or the end of the standard
+	// error. It was written at LastTry. IsErrorEarlier is set if that was before the latest start.
+	LastError      string    `json:"last_error,omitempty"`
+	LastTry        time.Time `json:"last_try,omitzero"`
+	IsErrorEarlier bool      `json:"error_is_earlier,omitempty"`
+	// OutdatedError replaces LastError once a later start has lasted longer than the failed one. Unless the error is
+	// permanent, a stop of the unit or a first restart is enough.
 	OutdatedError string `json:"outdated_error,omitempty"`
-
-	// Restarts and Result come from systemd, for a process that exited without logging a reason.
-	Restarts int    `json:"restarts,omitempty"`
-	Result   string `json:"result,omitempty"`
+	// ExitStatus or Signal is how the latest start has ended, if the process is waiting for a restart. OutOfMemory is
+	// set if the kernel has reported that as the reason.
+	ExitStatus  int  `json:"exit_status,omitempty"`
+	Signal      int  `json:"signal,omitempty"`
+	OutOfMemory bool `json:"out_of_memory,omitempty"`
 
 	// StoppedBy names the user and ebb command that stopped the unit, or is empty if unknown.
 	StoppedBy string `json:"stopped_by,omitempty"`
@@ -77,8 +84,11 @@ type Process struct {
 	FullSize  uint64 `json:"full_size,omitempty"`
 }
 
-// processFault is a reason why a process sends no heartbeats. Its texts may contain the placeholders HOST,
-// SYSTEMCTL, UNIT, UNITS, LOGFILES, PDSETTING, SINCE and TRIES; see placeholderReplacer.
+// ProcessFailure is the name of the findings about a process that sends no heartbeats.
+const ProcessFailure = "process-failure"
+
+// processFault is a reason why a process sends no heartbeats. Its summary and its remedies can contain the
+// placeholders of placeholderReplacer.
 type processFault struct {
 	summary string   // follows the name of the store
 	next    []remedy // alternatives
@@ -98,224 +108,79 @@ func manual(text string) []remedy { return []remedy{{text: text}} }
 // run returns a remedy that ends with the command of another program.
 func run(text, shell string) []remedy { return []remedy{{text: text + ": ", shell: shell}} }
 
-// expand fills in the template for the given stores.
-func (r remedy) expand(filled *strings.Replacer, clusterArgs advice.ClusterArgs, ids []cluster.StoreID) advice.Advice {
-	if r.command.Action == "" {
-		return advice.New("%s%v", filled.Replace(r.text), advice.Run(filled.Replace(r.shell)))
-	}
+// expand fills in the templates for the given stores, and returns them as alternatives.
+func expand(remedies []remedy, filled *strings.Replacer, clusterArgs advice.ClusterArgs, ids []cluster.StoreID) advice.Advice {
+	return advice.OneOf(lists.Map(remedies, func(r remedy) advice.Advice {
+		if r.command.Action == "" {
+			return advice.New("%s%v", filled.Replace(r.text), advice.Run(filled.Replace(r.shell)))
+		}
 
-	r.command.ClusterArgs = clusterArgs
-	if r.command.Action != advice.PDHealth { // pd health takes no stores
-		r.command.Stores = ids
-	}
+		r.command.ClusterArgs = clusterArgs
 
-	return advice.New("%s%v%s", filled.Replace(r.text), advice.CheckFirst(r.command), r.after)
+		if r.command.Action != advice.PDHealth { // pd health takes no stores
+			r.command.Stores = ids
+		}
+
+		return advice.New("%s%v%s", filled.Replace(r.text), advice.CheckFirst(r.command), r.after)
+	})...)
 }
 
-// startError is a known TiKV startup failure.
-type startError struct {
-	// pattern is a regular expression for the last FATAL line of the log.
-	pattern string
-
-	// cause appears in the summary, and detail in the evidence.
-	cause, detail string
-	next          []remedy
-
-	// transient is set if the next start may succeed without intervention.
-	transient bool
-	// isDiskError is set if the disk may be dead.
-	isDiskError bool
-}
-
-const (
-	damaged = "its data is damaged"
-	reload  = " with tiup cluster edit-config, then tiup cluster reload"
-	unfence = "SYSTEMCTL unmask UNIT && mv UNITS/UNIT.ebb-fenced UNITS/UNIT && " +
-		"SYSTEMCTL daemon-reload && SYSTEMCTL enable --now UNIT"
-)
+const unfence = "SYSTEMCTL unmask UNIT && mv UNITS/UNIT.ebb-fenced UNITS/UNIT && " +
+	"SYSTEMCTL daemon-reload && SYSTEMCTL enable --now UNIT"
 
 var (
 	forceRemove = advice.Command{Action: advice.ForceRemove}
 
-	forceRemoveRemedy = []remedy{{command: forceRemove}}
-	checkDisk         = manual("check the disk on HOST: dmesg | tail")
-	repairDisk        = run("on HOST: look for disk errors with dmesg, and in LOGFILES; "+
-		"repair the disk, and mount it for writing, then", "SYSTEMCTL restart UNIT")
 	keepDisk = []remedy{{
 		text:    "keep its disk, which may hold the last copy of some data. To see what would be lost: ",
 		command: forceRemove.With(advice.DryRun),
 	}}
-	moreFiles = run("on HOST: set LimitNOFILE=1000000 in UNIT, "+
-		"then", "SYSTEMCTL daemon-reload; SYSTEMCTL restart UNIT")
+	checkLogs = manual("check the end of LOGFILES on HOST")
 )
 
-// startErrors matches the messages of TiKV (5.0 to master) and PD's responses to it. The first match wins,
-// so generic patterns come after specific ones.
-var startErrors = []startError{
-	{
-		pattern: "duplicated store address",
-		cause:   "duplicated store address",
-		detail:  "PD knows the store, but its data is gone: the disk was replaced or the host was reinstalled",
-		next:    forceRemoveRemedy,
-	},
-	{
-		pattern: "store is tombstone",
-		cause:   "store is tombstone",
-		detail:  "its data belongs to a store that was removed from the cluster",
-		next:    forceRemoveRemedy,
-	},
-	{
-		pattern: "file descriptors is too small",
-		cause:   "too few open files",
-		next:    moreFiles,
-	},
-	{
-		pattern: "Too many open files",
-		cause:   "too many open files",
-		next:    moreFiles,
-	},
-	{
-		pattern:   "o space left on device",
-		cause:     "no space left on device",
-		next:      manual("free space on HOST; systemd then starts the store"),
-		transient: true,
-	},
-	{
-		pattern:     "disk probe timed out",
-		cause:       "disk probe timed out",
-		detail:      "its disk did not respond for a minute",
-		next:        checkDisk,
-		isDiskError: true,
-		transient:   true,
-	},
-	{
-		pattern:     "Read-only file system",
-		cause:       "read-only file system",
-		detail:      "Linux remounts a file system read-only after disk errors",
-		next:        repairDisk,
-		isDiskError: true,
-		transient:   true,
-	},
-	{
-		pattern:     "nput/output error",
-		cause:       "input/output error",
-		next:        checkDisk,
-		isDiskError: true,
-		transient:   true,
-	},
-	{
-		pattern: "cluster ID mismatch",
-		cause:   "cluster ID mismatch",
-		detail:  "its data belongs to another cluster, or it was started with the PD of another cluster",
-		next: []remedy{{
-			text:    "on HOST: compare PDSETTING with ",
-			command: advice.Command{Action: advice.PDHealth},
-			after:   ", and check the mounts",
-		}},
-	},
-	{
-		pattern: "panic_mark_file",
-		cause:   damaged,
-		detail:  "TiKV detected the damage earlier. Do not delete panic_mark_file, or TiKV will serve damaged data",
-		next:    keepDisk,
-	},
-	{
-		pattern: "validate state fail|may lose data|unexpected raft log index",
-		cause:   damaged,
-		detail:  "part of its Raft log is missing, for example after a power failure; restarting does not help",
-		next:    keepDisk,
-	},
-	{
-		pattern: "Corruption|checksum mismatch|No such file or directory: While open",
-		cause:   damaged,
-		next:    keepDisk,
-	},
-	{
-		pattern:   "another instance|ddress already in use",
-		cause:     "another process uses its port or its directory",
-		next:      manual("on HOST: find the other process with ss -tlnp, and stop it"),
-		transient: true,
-	},
-	{
-		pattern: "ermission denied",
-		cause:   "permission denied",
-		next:    manual("on HOST: make the user of UNIT the owner of the store's directories"),
-	},
-	{
-		pattern: "should compatible with version",
-		cause:   "its version is older than the cluster's",
-		next:    manual("upgrade TiKV on HOST to the version of the other stores"),
-	},
-	{
-		pattern: "label configuration is incorrect|key matching the label was not found",
-		cause:   "its labels do not match PD's location-labels",
-		next:    manual("set server.labels of the store" + reload),
-	},
-	{
-		pattern: "have been changed, former",
-		cause:   "its directories were changed",
-		next:    manual("restore the previous directories" + reload),
-	},
+// editConfig returns the remedy that changes a setting. It restarts no other store, which Regions may need now.
+func editConfig(change string) remedy {
+	return remedy{text: change + ": ", shell: "tiup cluster edit-config CLUSTER && tiup cluster reload CLUSTER -N NODE --skip-restart"}
 }
 
-// classifyStartError returns the startError for a FATAL log line. Unknown errors are assumed to be
-// transient.
-func classifyStartError(line string) startError {
-	for _, e := range startErrors {
-		if regexp.MustCompile(e.pattern).MatchString(line) {
-			return e
-		}
-	}
-
-	return startError{
-		cause:     strconv.Quote(unwrapLogLine(line)),
-		next:      manual("check the end of LOGFILES on HOST"),
-		transient: true,
-	}
+// hostRemedies has the words of each fix for a host. systemd starts a failed store again within 15 seconds.
+var hostRemedies = map[Fix][]remedy{
+	FixConfig:      {editConfig("correct the setting"), {text: "if someone has edited it on HOST, correct the file in DEPLOYDIR/conf"}},
+	FixLastConfig:  manual("on HOST: move last_tikv.toml out of the data directory"),
+	FixLabels:      {editConfig("set server.labels of the store")},
+	FixDirSettings: {editConfig("set the directories back to their previous values")},
+	FixProgram:     manual("on HOST: restore the program and the script in DEPLOYDIR, for example from another store of the same version"),
+	FixVersion:     manual("upgrade TiKV on HOST to the version of the other stores"),
+	FixPort:        run("stop the other process, or give it another port. To find it on HOST", "ss -tlnp"),
+	FixOwner:       manual("on HOST: make the user of UNIT the owner of the store's directories and logs"),
+	FixFileLimit:   run("on HOST: set LimitNOFILE=1000000 in UNIT, then", "SYSTEMCTL daemon-reload; SYSTEMCTL restart UNIT"),
+	FixMemory: run("free memory on HOST, or raise the memory limit of UNIT.CACHEADVICE To see what the kernel has killed",
+		"dmesg | grep -i 'killed process'"),
+	FixSpace: manual("free space on HOST, but delete no files in the store's data directories, not even *.log"),
+	FixDisk:  manual("check the disk on HOST: dmesg | tail"),
+	FixReadOnly: run("on HOST: look for disk errors with dmesg, and in LOGFILES; repair the disk, and mount it for writing, then",
+		"SYSTEMCTL restart UNIT"),
+	FixMounts: manual("on HOST: check the mounts, and that the settings name the directories of this store"),
+	FixPD: {{
+		text:    "on HOST: compare PDSETTING with ",
+		command: advice.Command{Action: advice.PDHealth},
+		after:   ", and check the mounts",
+	}},
+	FixAddress: {{text: "check the mounts, the data directory and the address on HOST. If the data is lost: ", command: forceRemove}},
 }
 
-// FindKnownError returns the words of a FATAL log line that identify a known error, or "".
-func FindKnownError(line string) string {
-	return regexp.MustCompile(classifyStartError(line).pattern).FindString(line)
+// FatalLine returns the last error since the store was ready, shortened for display, or "".
+func (h *Process) FatalLine() string { return shorten(cmp.Or(h.LastError, h.OutdatedError)) }
+
+// isInCrashLoop reports whether the process is running, but systemd has restarted it several times since it was ready.
+func (h *Process) isInCrashLoop() bool {
+	return h.Running && h.Ready.Before(h.Since) && h.Restarts >= 2
 }
 
-// DescribeStartError returns the cause of a failed start, from the message of a FATAL log line.
-func DescribeStartError(message string) string { return classifyStartError(message).cause }
-
-// IsDataDamaged reports whether a FATAL log line shows that the data of the store is damaged.
-func IsDataDamaged(line string) bool { return classifyStartError(line).cause == damaged }
-
-// errorWrapping matches the quotes, source locations and type names that TiKV adds each time it wraps an
-// error.
-var errorWrapping = regexp.MustCompile(`\\*"|\[[^][ ]+\.rs:\d+\]: ?|\b[A-Z]\w*\(|\)+$`)
-
-// unwrapLogLine removes errorWrapping from a log line and truncates it for display.
-func unwrapLogLine(line string) string {
-	text := strings.TrimRight(errorWrapping.ReplaceAllString(line, ""), ") ")
-	if strings.LastIndex(text, "(") > strings.LastIndex(text, ")") { // as in "(os error 30)"
-		text += ")"
-	}
-
-	return fmt.Sprintf("%.160s", text)
-}
-
-// FatalLine returns the last FATAL line since the store was ready, shortened for display, or "".
-func (h *Process) FatalLine() string { return unwrapLogLine(cmp.Or(h.LastError, h.OutdatedError)) }
-
-// Supersedes reports whether the error of a later start explains a failure better than an earlier error. An unknown
-// line on standard error can be noise from the exit, so it does not hide an error that no restart cures.
-func Supersedes(later, earlier string) bool {
-	return FindKnownError(later) != "" || classifyStartError(earlier).transient
-}
-
-// IsErrorOutdated reports whether LastError no longer describes the process: the unit has since been stopped, or
-// the process has been running for longer than it would in a crash loop. Only transient errors become
-// outdated; others apply until the store is ready.
-func (h *Process) IsErrorOutdated(now time.Time) bool {
-	again := h.Running && h.Since.After(h.LastTry) &&
-		(h.Tries <= 1 || now.Sub(h.Since) > time.Minute)
-
-	return h.LastError != "" && classifyStartError(h.LastError).transient && (h.IsDown() || again)
+// IsFailing reports whether the process fails, and systemd keeps starting it. [Process.Cause] has the reason.
+func (h *Process) IsFailing() bool {
+	isRestarted := h.State == "active" || h.State == "activating"
+	return isRestarted && (h.LastError != "" || !h.Running || h.isInCrashLoop())
 }
 
 // IsDown reports whether systemd will not restart the process. tiup's units always restart unless they were
@@ -327,8 +192,7 @@ func (h *Process) IsDown() bool {
 // IsServing reports whether the process appears healthy, so that its replicas are available even though PD
 // receives no heartbeats. It returns false for a nil Process.
 func (h *Process) IsServing() bool {
-	return h != nil && h.Running && h.State == "active" && !h.Stopped && !h.DiskHangs && !h.DiskTimedOut &&
-		h.LastError == ""
+	return h != nil && h.Running && h.State == "active" && !h.Stopped && !h.DiskHangs && !h.DiskTimedOut && !h.IsFailing()
 }
 
 // IsReplaced reports whether the host now runs a new TiKV with an empty disk, which PD rejects because store
@@ -340,26 +204,31 @@ func (h *Process) IsReplaced(id cluster.StoreID) bool {
 		strings.Contains(refused, "already registered by id:"+id.String()+" ")
 }
 
-// RemovalCondition returns when to remove the store instead of repairing it, or "" if the fault is no reason for that.
+// RemovalCondition returns when to remove the store instead of fixing it, or "" if the fault is no reason for that.
 func (h *Process) RemovalCondition() string {
-	switch {
+	switch fix := h.Cause().Fix; {
 	case h.State == "not-found", h.State == "masked" && !h.Running:
 		return "to remove the store"
-	case h.DiskHangs, h.DiskTimedOut, h.ReadOnly != "", h.Unmounted != "" && !h.IsServing(),
-		classifyStartError(h.LastError).isDiskError:
+	case h.DiskHangs, h.DiskTimedOut, h.ReadOnly != "", h.Unmounted != "" && !h.IsServing(), fix == FixDisk, fix == FixReadOnly:
 		return "if the disk is dead"
 	}
 
 	return ""
 }
 
+// IsDamaged reports whether the files of the store are damaged. Without one of its disks, they only look so.
+func (h *Process) IsDamaged() bool { return h.Cause().IsDamage() && h.Unmounted == "" }
+
+// failsToStart is the summary of the fault that the cause explains.
+const failsToStart = "{fails|fail} to start on HOST (TRIES)"
+
 // fault classifies the state of the process.
 func (h *Process) fault() processFault {
 	by := strings.TrimSuffix(" by "+h.StoppedBy, " by ")
 
-	switch e := classifyStartError(h.LastError); {
+	switch cause := h.Cause(); {
 	case h.State == "not-found": // the host was reinstalled, or the store was deleted there
-		return processFault{"cannot start: HOST has no UNIT", forceRemoveRemedy}
+		return processFault{"cannot start: HOST has no UNIT", []remedy{{command: forceRemove}}}
 	case h.State == "masked" && h.Running:
 		return processFault{
 			"{is|are} not fenced: UNIT is masked on HOST, but a process still runs there",
@@ -382,28 +251,29 @@ func (h *Process) fault() processFault {
 		}
 
 	case h.DiskHangs:
-		return processFault{"{hangs|hang}: {its disk on HOST does|their disks on HOST do} not respond", checkDisk}
+		return processFault{"{hangs|hang}: {its disk on HOST does|their disks on HOST do} not respond", hostRemedies[FixDisk]}
 	case h.DiskTimedOut:
-		return processFault{"{sends|send} no heartbeats, and {its disk on HOST is|their disks on HOST are} slow or hung", checkDisk}
+		return processFault{"{sends|send} no heartbeats, and {its disk on HOST is|their disks on HOST are} slow or hung", hostRemedies[FixDisk]}
 	case h.Unmounted != "" && !h.IsServing():
 		return processFault{
 			"{fails|fail} to start: " + h.Unmounted + " is not mounted on HOST",
 			run("on HOST", "mount "+shellword.Quote(h.Unmounted)+" && SYSTEMCTL restart UNIT"),
 		}
 
-	case h.ReadOnly != "" && e.transient:
-		return processFault{"cannot run: " + h.ReadOnly + " on HOST is a read-only file system", repairDisk}
+	case h.ReadOnly != "" && !cause.IsPermanent():
+		return processFault{"cannot run: " + h.ReadOnly + " on HOST is a read-only file system", hostRemedies[FixReadOnly]}
 
-	case h.Full != "" && e.transient:
+	case h.Full != "" && !cause.IsPermanent():
 		return processFault{
 			fmt.Sprintf("{fails|fail} to start: %s on HOST is full, %s of %s free",
 				h.Full, humanize.FormatBytes(h.FullFree), humanize.FormatBytes(h.FullSize)),
-			run("free space in "+shellword.Quote(h.Full)+" on HOST, but delete no files of the store, then",
-				"SYSTEMCTL start UNIT. To see what uses the space: du -xhd2 "+shellword.Quote(h.Full)+" | sort -h | tail"),
+			run("free space in "+shellword.Quote(h.Full)+" on HOST, but delete no files of the store; then start UNIT. To see what uses the space",
+				"du -xhd2 "+shellword.Quote(h.Full)+" | sort -h | tail"),
 		}
 
-	case h.LastError != "":
-		return processFault{"{fails|fail} to start on HOST (TRIES): " + e.cause, e.next}
+	case h.LastError != "", h.OutOfMemory, h.IsFailing():
+		return processFault{failsToStart, h.remediesFor(cause)}
+
 	case h.Running && h.Ready.Before(h.Since):
 		return processFault{
 			"{has|have} been starting since SINCE on HOST",
@@ -413,29 +283,83 @@ func (h *Process) fault() processFault {
 	case h.Running:
 		return processFault{"{is|are} running on HOST, but PD receives no heartbeats",
 			manual("check the network between HOST and PD")}
-	case h.Result == "oom-kill":
-		return processFault{
-			"{keeps|keep} crashing: HOST is out of memory",
-			manual("free memory on HOST, or lower storage.block-cache.capacity"),
-		}
-
-	case h.IsDown():
-		return processFault{"{is|are} down: UNIT on HOST was stopped at SINCE" + by,
-			run("on HOST", "SYSTEMCTL start UNIT")}
 	}
 
-	return processFault{unexplainedExit, run("on HOST", "journalctl -u UNIT -n 50")}
+	return processFault{"{is|are} down: UNIT on HOST was stopped at SINCE" + by, run("on HOST", "SYSTEMCTL start UNIT")}
 }
 
-const unexplainedExit = "{fails|fail} to start: {its process on HOST exits|their processes on HOST exit} without logging a reason"
+// remediesFor returns the remedies for a process that fails to start.
+func (h *Process) remediesFor(cause Cause) []remedy {
+	switch {
+	case cause.Fix != "":
+		return hostRemedies[cause.Fix]
+	case cause.IsDamage():
+		return keepDisk
+	case h.LastError != "":
+		return checkLogs
+	}
 
-// HasUnexplainedExit reports whether the process exits without logging a reason. Any start error can look like that,
-// because TiKV does not flush its FATAL line before it exits (fatal! in components/server/src/setup.rs, TiKV 8.5.7).
-func (h *Process) HasUnexplainedExit() bool { return h.fault().summary == unexplainedExit }
+	return run("see how its starts end. On HOST", "JOURNALCTL -u UNIT -n 50")
+}
 
-// HasUnknownFault reports whether the process fails for a reason for which ebb knows no remedy.
-func (h *Process) HasUnknownFault() bool {
-	return h.HasUnexplainedExit() || h.LastError != "" && FindKnownError(h.LastError) == ""
+// explain returns the problem of a group of stores with the fault of h, without a remediation.
+func (h *Process) explain(subject string, count int, filled *strings.Replacer) finding.Finding {
+	summary := h.fault().summary
+	f := finding.Finding{Result: finding.Problem, Summary: subject + " " + filled.Replace(humanize.Inflect(count, summary))}
+
+	if cause := h.Cause(); summary == failsToStart {
+		f.Summary += ": " + cause.Summary // a quotation can contain the names of placeholders
+		f.Evidence = lists.Without([]string{cause.Detail}, func(detail string) bool { return detail == "" })
+	}
+
+	switch {
+	case h.OutdatedError != "":
+		f.Evidence = append(f.Evidence, "log, before that: "+h.OutdatedError)
+	case h.IsErrorEarlier:
+		f.Evidence = append(f.Evidence, "log of an earlier attempt: "+h.LastError)
+	case h.LastError != "":
+		f.Evidence = append(f.Evidence, "log: "+h.LastError)
+	}
+
+	return f
+}
+
+// Explain returns the fault of the process as a problem of subject, such as "the new store". Its remediation has only
+// fixes, and never removes a store.
+func (h *Process) Explain(subject string, clusterArgs advice.ClusterArgs) finding.Finding {
+	fixes := lists.Without(h.fault().next, func(r remedy) bool { return r.command.Action == advice.ForceRemove })
+	if len(fixes) == 0 {
+		fixes = checkLogs
+	}
+
+	filled := placeholderReplacer([]Process{*h})
+	f := h.explain(subject, 1, filled)
+	f.Remediation = expand(fixes, filled, clusterArgs, nil)
+
+	return f
+}
+
+// WarnBeforeRemoval returns the first warning of a plan that removes the store of a failing process: why it fails, and
+// whether it has to be replaced for that.
+func (h *Process) WarnBeforeRemoval(id cluster.StoreID, clusterArgs advice.ClusterArgs) finding.Finding {
+	f := h.Explain("store "+id.String(), clusterArgs)
+	f.Name, f.Result, f.Stores = ProcessFailure, finding.Warning, []cluster.StoreID{id}
+
+	switch cause := h.Cause(); {
+	case h.IsDamaged():
+		f.Remediation = advice.Advice{}
+	case cause.IsInherited():
+		f.Evidence = append(f.Evidence, "a new store on this host would fail in the same way")
+	case cause.Data == DataNotInvolved:
+		f.Evidence = append(f.Evidence, "nothing shows that its data is damaged, so a fix can save the store")
+	}
+
+	return f
+}
+
+// AdviseFix returns the advice for a fix on the host of the process.
+func (h *Process) AdviseFix(fix Fix, clusterArgs advice.ClusterArgs) advice.Advice {
+	return expand(hostRemedies[fix], placeholderReplacer([]Process{*h}), clusterArgs, nil)
 }
 
 // ExplainSilentStores returns findings that explain why stores send no heartbeats, one per distinct fault, with the
@@ -447,34 +371,15 @@ func ExplainSilentStores(hosts map[cluster.StoreID]Process, clusterArgs advice.C
 			return ""
 		}
 
-		return fmt.Sprint(h.fault(), h.Unit, h.LogDir) // two stores on one machine have different units
+		return fmt.Sprint(h.fault(), h.Cause(), h.Unit, h.LogDir) // two stores on one machine have different units
 	}
 
 	for _, ids := range lists.Groups(slices.Sorted(maps.Keys(hosts)), alike) {
-		first := hosts[ids[0]]
-		a := first.fault()
-		filled := placeholderReplacer(ids, hosts)
-		ways := lists.Map(a.next, func(r remedy) advice.Advice { return r.expand(filled, clusterArgs, ids) })
+		group := lists.Map(ids, func(id cluster.StoreID) Process { return hosts[id] })
+		filled := placeholderReplacer(group)
 
-		f := finding.Finding{
-			Result:      finding.Problem,
-			Stores:      ids,
-			Summary:     cluster.StoresText(ids) + " " + filled.Replace(humanize.Inflect(len(ids), a.summary)),
-			Remediation: advice.OneOf(ways...),
-		}
-
-		if means := classifyStartError(first.LastError).detail; means != "" {
-			f.Evidence = []string{means}
-		}
-
-		if first.HasUnexplainedExit() {
-			f.Evidence = append(f.Evidence, "a store can exit before its error reaches the log, for example if its data is damaged")
-		}
-
-		if first.LastError != "" {
-			f.Evidence = append(f.Evidence, "log: "+unwrapLogLine(first.LastError))
-		}
-
+		f := group[0].explain(cluster.StoresText(ids), len(ids), filled)
+		f.Stores, f.Remediation = ids, expand(group[0].fault().next, filled, clusterArgs, ids)
 		list = append(list, f)
 	}
 
@@ -497,53 +402,60 @@ func CompareAdvice(a, b advice.Advice) int {
 	}
 }
 
-// placeholderReplacer returns the replacer for the placeholders of a processFault that affects the given
-// stores.
-func placeholderReplacer(ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Replacer {
+// placeholderReplacer returns the replacer for the placeholders of a processFault that affects a group of processes.
+func placeholderReplacer(group []Process) *strings.Replacer {
 	const maxListed = 3
 
-	var names []string
-	for _, id := range ids {
-		names = append(names, hosts[id].Name)
-	}
-
-	names = slices.Compact(names)
+	names := slices.Compact(lists.Map(group, func(h Process) string { return h.Name }))
 	if len(names) > maxListed+1 {
 		names = append(names[:maxListed], fmt.Sprint("and ", len(names)-maxListed, " more"))
 	}
 
-	first := hosts[ids[0]]
+	first := group[0]
+	ctl, journal, units := "systemctl", "journalctl", "/etc/systemd/system"
 
-	since := first.Since
-	if first.LastError != "" {
-		since = cmp.Or(first.FirstTry, since)
-	}
-
-	at := "an unknown time"
-	if !since.IsZero() {
-		at = since.UTC().Format("15:04 UTC")
-	}
-
-	tries := humanize.PluralWord(max(first.Tries, 1), "at ", fmt.Sprint(first.Tries, " attempts since ")) + at
-
-	ctl, units := "systemctl", "/etc/systemd/system"
 	if first.UserUnits {
-		ctl = "systemctl --user"
-		units = "~/.config/systemd/user"
+		ctl, journal, units = "systemctl --user", "journalctl --user", "~/.config/systemd/user"
 	}
 
 	logs, pdSetting := []string{"tikv.log", "tikv_stderr.log"}, "--pd in scripts/run_tikv.sh"
+	cacheAdvice := " TiKV needs less with a lower storage.block-cache.capacity."
+
 	if strings.HasPrefix(first.Unit, "tiflash") {
 		logs = []string{"tiflash_error.log", "tiflash_tikv.log", "tiflash_stderr.log"}
-		pdSetting = "pd_addr in conf/tiflash.toml"
+		pdSetting, cacheAdvice = "pd_addr in conf/tiflash.toml", ""
 	}
 
 	logs = lists.Map(logs, func(name string) string { return path.Join(first.LogDir, name) })
+	nodes := strings.Join(lists.Map(group, func(h Process) string { return h.Node }), ",")
 
 	return strings.NewReplacer(
-		"LOGFILES", humanize.JoinAnd(logs), "PDSETTING", pdSetting,
-		"HOST", strings.Join(names, ", "),
-		"SYSTEMCTL", ctl, "UNITS", units, "UNIT", first.Unit, "SINCE", at, "TRIES", tries)
+		"LOGFILES", humanize.JoinAnd(logs), "PDSETTING", pdSetting, "CACHEADVICE", cacheAdvice, "DEPLOYDIR", first.DeployDir,
+		"HOST", strings.Join(names, ", "), "NODE", shellword.Quote(nodes), "CLUSTER", shellword.Quote(cmp.Or(first.Cluster, "CLUSTER")),
+		"SYSTEMCTL", ctl, "JOURNALCTL", journal, "UNITS", units, "UNIT", first.Unit,
+		"SINCE", formatClock(first.Since), "TRIES", first.describeTries(),
+		// A mount point can contain the name of a placeholder.
+		first.Unmounted, first.Unmounted, first.ReadOnly, first.ReadOnly, first.Full, first.Full)
+}
+
+// describeTries returns how often, or else when, the process has failed.
+func (h *Process) describeTries() string {
+	switch {
+	case h.Tries > 1:
+		return fmt.Sprintf("%d attempts since %s", h.Tries, formatClock(h.FirstTry))
+	case h.Restarts > 0:
+		return humanize.Plural(h.Restarts, "restart")
+	}
+
+	return "at " + formatClock(cmp.Or(h.LastTry, h.Since))
+}
+
+func formatClock(t time.Time) string {
+	if t.IsZero() {
+		return "an unknown time"
+	}
+
+	return t.UTC().Format("15:04 UTC")
 }
 
 // DescribeInspectionErrors returns a one-line message about hosts that could not be inspected, or "" if there are none.

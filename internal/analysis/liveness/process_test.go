@@ -2,8 +2,11 @@ package liveness
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
-	"time"
+
+	"ebb/internal/analysis/advice"
 )
 
 func TestOnlyEmptyDiskProvesReplacement(t *testing.T) {
@@ -30,27 +33,17 @@ func TestOnlyEmptyDiskProvesReplacement(t *testing.T) {
 	}
 }
 
-func TestOnlyTransientErrorBecomesOutdated(t *testing.T) {
-	const transient, permanent = "No space left on device", "Corruption"
+// A quotation can contain anything that the templates of the summaries use.
+func TestUnknownErrorIsQuotedFaithfully(t *testing.T) {
+	const message = `failed to init: Engine(Status { code: HOST | UNIT, state: "100%d" })`
 
-	running := func(line string, tries int, age time.Duration) Process {
-		return Process{State: "active", Running: true, LastError: line, Tries: tries, Since: noon.Add(-age)}
+	process := Process{Name: "h", State: "activating", LastError: message}
+	if f := process.Explain("store 1", advice.AnyCluster); !strings.HasSuffix(f.Summary, `"`+message+`"`) {
+		t.Errorf("got the summary %s", f.Summary)
 	}
 
-	for _, test := range []struct {
-		name    string
-		process Process
-		want    bool
-	}{
-		{"stopped", Process{State: "inactive", LastError: transient}, true},
-		{"runs after one failure", running(transient, 1, 0), true},
-		{"runs for a minute in a crash loop", running(transient, 2, time.Minute), false},
-		{"runs for longer", running(transient, 2, time.Minute+time.Second), true},
-		{"stopped with damaged data", Process{State: "inactive", LastError: permanent}, false},
-		{"runs with damaged data", running(permanent, 1, time.Hour), false},
-	} {
-		if got := test.process.IsErrorOutdated(noon); got != test.want {
-			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
-		}
+	process.LastError += strings.Repeat("x", 1000)
+	if f := process.Explain("store 1", advice.AnyCluster); len(f.Summary) > 250 || !slices.Equal(f.Evidence, []string{"log: " + process.LastError}) {
+		t.Errorf("got %+v, want a short summary and the whole error", f)
 	}
 }

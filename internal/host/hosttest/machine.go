@@ -174,6 +174,8 @@ func (h *Machine) inspect(c sshexec.Cmd) (string, error) {
 		return h.files().Inspect(c, h.Now()), nil
 	case c.Name == "inspect-process":
 		return h.InspectOutput(c.Argv[6:]), h.Errors["look"]
+	case c.Name == "check-start":
+		return "version 8.5.7\nok\n", nil
 	case c.Name == "inspect-disk":
 		return "2049\n100000000 90000000 /\n", nil
 	case c.Name != "find-files", len(h.Dirs) == 0:

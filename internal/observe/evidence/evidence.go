@@ -5,6 +5,7 @@ package evidence
 import (
 	"context"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/machine"
@@ -60,6 +61,7 @@ func Collect(ctx context.Context, sess *session.Session, snap *cluster.Snapshot,
 
 	if !opts.Preflight { // a command that runs preflight checks reports jobs and protections itself
 		ev.Works = jobview.Works(ctx, sess, snap)
+		ev.NewStores = inspectNewStores(ctx, sess, snap, ev.Works)
 	}
 
 	if ev.MayBeAdvancing() {
@@ -67,6 +69,24 @@ func Collect(ctx context.Context, sess *session.Session, snap *cluster.Snapshot,
 	}
 
 	return ev, nil
+}
+
+// inspectNewStores returns the processes of the new stores that rebuilds are waiting for, by the IDs of the old stores.
+func inspectNewStores(ctx context.Context, sess *session.Session, snap *cluster.Snapshot, works advice.Works) map[cluster.StoreID]liveness.Process {
+	processes := make(map[cluster.StoreID]liveness.Process)
+
+	for id, work := range works {
+		old := snap.Store(id)
+		if !work.Rebuilds || old == nil || !old.PhysicallyDestroyed {
+			continue
+		}
+
+		if successor := topology.Successor(snap.Stores, old); successor == nil || successor.Unheard() {
+			processes[id] = probe.InspectAddress(ctx, sess, old.Address)
+		}
+	}
+
+	return processes
 }
 
 // Describe adds the names of the cluster, its nodes and its tables to the evidence.

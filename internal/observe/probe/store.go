@@ -131,6 +131,22 @@ func InspectUnjoinedNodes(ctx context.Context, sess *session.Session, nodes []to
 	})
 }
 
+// InspectAddress inspects the process of the instance that has a store address. The result has Err set if there is none.
+func InspectAddress(ctx context.Context, sess *session.Session, address string) liveness.Process {
+	if sess.Topology != nil {
+		for _, in := range sess.Topology.Stores() {
+			if topology.SameAddress(in.StoreAddress, address) {
+				dialer := inspectionDialer(sess, false)
+				defer dialer.Close()
+
+				return inspectProcess(ctx, dialer, sess, in, sess.Env.Now())
+			}
+		}
+	}
+
+	return liveness.Process{Err: "the topology has no store at " + address}
+}
+
 // inspectionDialer returns a quiet dialer with a short timeout, for an inspection that only explains a fault.
 func inspectionDialer(sess *session.Session, mayPrompt bool) session.Dialer {
 	opts := sess.Options.SSH

@@ -614,7 +614,8 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 		{
 			name: "it ends at every start",
 			setup: func(f *fixture) {
-				f.Unit["MainPID"], f.ExtraLines = "7", []string{"stderr Corruption"}
+				f.Unit["MainPID"], f.Unit["NRestarts"], f.Unit["StateChangeTimestamp"] = "7", "5", "2026-12-22 01:54:59"
+				f.ExtraLines = []string{"stderr-time 2026-12-22 01:54:44", "stderr Corruption"}
 			},
 			outcome: "FENCED",
 			changes: "mask",
@@ -663,7 +664,7 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 			name: "its disk hangs, and it is not needed",
 			setup: func(f *fixture) {
 				f.AllStores[1], *f.Store = clustertest.TiKV(2), clustertest.TiKV(4)
-				f.Store.Hangs = true
+				f.Store.Hangs, f.Unit["MainPID"] = true, "7"
 			},
 			outcome: "FENCED",
 			changes: "mask",

@@ -171,14 +171,13 @@ func (f *Store) previewStop() {
 				f.proc.Unmounted, f.SSHAddress, f),
 			advice.Text("mount it and start the store: if that works, you do not need to remove the store"))
 
-	case running != "" && !f.stopsAlive:
-		format := "%s is still running on %s, although PD receives no heartbeat from it; it will be stopped"
-		if f.facts.Unit["ActiveState"] == "activating" { // systemd waits for RestartSec
-			format = "%s keeps restarting on %s; it will be stopped"
-		}
+	case f.proc.IsFailing(), f.proc.LastError != "" && !f.facts.Unit.IsMasked():
+		w := f.proc.WarnBeforeRemoval(f.StoreID, f.Cluster.Request.ClusterArgs)
+		f.AddFinding(w.Result, w.Name, w.Summary, w.Remediation, w.Evidence...)
 
+	case running != "" && !f.stopsAlive:
 		f.AddWarning("fencing", "still-running",
-			fmt.Sprintf(format, f, f.SSHAddress),
+			fmt.Sprintf("%s is still running on %s, although PD receives no heartbeat from it; it will be stopped", f, f.SSHAddress),
 			advice.Text("find out why PD receives no heartbeat: if you can fix that, you do not need to remove the store"),
 			running)
 

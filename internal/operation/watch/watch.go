@@ -215,7 +215,7 @@ func (w *watcher) conclude(ctx context.Context, refusal error) error {
 
 	switch interrupted, queued := w.findQueued(jobview.Interrupted); {
 	case len(w.names) == 0 && interrupted != nil && failure.KindOf(err) != failure.Refused:
-		err = failure.InProgress.New(fmt.Sprintf("watch: no process runs job %s, which has yet to start %s", interrupted.ID, &queued.StoreSpec),
+		err = failure.InProgress.New(fmt.Sprintf("watch: job %s was interrupted before it took %s offline", interrupted.ID, &queued.StoreSpec),
 			"%v", interrupted.NextStep)
 	case err != nil && (refusal == nil || len(replicas.UnrepairedStores(sess.Snap)) > 0):
 		err = failure.AddHint(err, "to find the cause, and what to do: %v", advice.Diagnose.On(sess.ClusterArgs))
