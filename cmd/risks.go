@@ -63,6 +63,12 @@ var knownRisks = []knownRisk{
 			"data. Keep its host powered off.",
 	},
 	{
+		name:     "unverified-start",
+		commands: []string{"force-remove"},
+		text: "With --rebuild, ebb could not check that the new store will start. If it does not, the Regions lack " +
+			"a replica until you fix it, and the old store cannot return.",
+	},
+	{
 		name:     "network",
 		commands: []string{"force-remove", "orphans apply"},
 		text: "ebb counts the votes of a store that the other stores may not reach. If that store is partitioned, " +

@@ -22,7 +22,7 @@ func (r *rebuild) bootWithoutDataDisk() {
 	files := s.Files()
 	files.Remove(finishDeploy)
 
-	r.host.shell(`rm -r /nvme $deploy/conf/tikv.toml; mv /tidb-data /away
+	r.host.shell(`rm -r /nvme; : >$deploy/conf/tikv.toml; mv /tidb-data /away
 echo '/dev/sdb /tidb-data ext4 nofail' >/etc/fstab; tool lsblk 'echo /dev/sdb ext4'`)
 	r.host.write(storeFileMode, files)
 	r.host.shell(`printf %s "$1" >>$deploy/log/tikv.log`, s.Duplicate(s.Created, 4))

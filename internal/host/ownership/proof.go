@@ -386,6 +386,12 @@ func (r *Comparison) DataDirs() []topology.Directory {
 	})
 }
 
+// Deployed returns what the deploy directory of a TiKV has for the next start: the settings, the data directory, and
+// all directories. The paths are resolved.
+func (r *Comparison) Deployed() (settings topology.Settings, dataDir string, dirs []topology.Directory) {
+	return r.evidence.settings(r.claim.DeployDir + "/conf/tikv.toml"), r.deployed.database, r.deployed.dirs
+}
+
 // FurtherDirs returns the directories in which the store can have files according to the host, except the known ones:
 // other data directories, those in its configuration, and the targets of links in its data. Each still needs a proof.
 func (r *Comparison) FurtherDirs(known []topology.Directory) []topology.Directory {

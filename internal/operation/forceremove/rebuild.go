@@ -14,6 +14,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/host"
+	"ebb/internal/observe/probe"
 	"ebb/internal/operation/fence"
 	"ebb/internal/operation/prune"
 	"ebb/internal/plan/change"
@@ -29,6 +30,10 @@ import (
 const (
 	registrationTimeout  = 5 * time.Minute
 	registrationInterval = 2 * time.Second
+	// inspectionInterval is the time between two inspections of its process. It is less than the time between two starts.
+	inspectionInterval = 3 * registrationInterval
+	// silentFailureTimeout is how long ebb waits for the error of a process that fails, which can lose its last words.
+	silentFailureTimeout = 45 * time.Second
 )
 
 // A rebuild is a run of force-remove --rebuild. It records no progress: PD and the host show what is left to do.
@@ -72,7 +77,9 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 	}
 
 	// No flag replaces the fence on the host, or the majority.
-	risks := lists.Where(b.request.Command.Risks, func(risk string) bool { return risk == finding.RiskLowSpace })
+	risks := lists.Where(b.request.Command.Risks, func(risk string) bool {
+		return risk == finding.RiskLowSpace || risk == prune.RiskUnverifiedStart
+	})
 	b.request.Command.Risks, b.Fence.Hook = risks, fence.Hook{}
 
 	old := b.request.Nodes[0].Store
@@ -151,16 +158,27 @@ func (b *rebuild) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	next := planner.offerRecovery(pdctlCommand(p.Session))
 	b.alternatives = planner.plan.Alternatives // they help even if the host cannot be inspected
 
-	onHost, err := b.planOnHost(ctx, p, !isMarked && !planner.all[0].IsReplaced())
+	onHost, inspected, err := b.planOnHost(ctx, p, !isMarked && !planner.all[0].IsReplaced())
 	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return nil, err
 	}
+
+	onHost.Findings = append(onHost.Findings, b.checkStart(ctx, inspected, isMarked)...)
 
 	// The protection is stored immediately before the store is marked as destroyed. Until then the store can still
 	// return, and a rebuild that ends earlier must not restrict its later removal.
 	protect := func(ctx context.Context) error { return p.ProtectRebuild(ctx, b.request.Entries(p.Stores)[0]) }
 
 	planner.planRebuild(onHost, protect, next)
+
+	mark := &planner.plan.Steps[len(planner.plan.Steps)-1]
+	mark.Recheck = func(ctx context.Context) error { // the confirmation and the fence take time
+		if err := b.checkFindings(b.checkStart(ctx, inspected, false)); err != nil {
+			return err
+		}
+
+		return planner.recheckBeforeDelete(ctx)
+	}
 
 	c := b.newConfirmation(p, planner, report, "replace store %d with an empty store")
 	c.Plan.Steps = slices.Concat(c.Plan.Steps, onHost.Steps)
@@ -180,6 +198,25 @@ func (b *rebuild) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	}
 
 	return c, nil
+}
+
+// checkStart checks that the new store can start, unless it is running already. Once the old store is marked as
+// destroyed, a refusal would save nothing, so the checks only warn.
+func (b *rebuild) checkStart(ctx context.Context, inspected prune.Rebuild, isMarked bool) []finding.Finding {
+	if inspected.CheckStart == nil {
+		return nil
+	}
+
+	findings := inspected.CheckStart(ctx)
+	preflight.AcceptRisks(findings, b.request.Command.Risks)
+
+	for i, f := range findings {
+		if isMarked && f.Result != finding.OK {
+			findings[i].Result, findings[i].Risk = finding.Warning, ""
+		}
+	}
+
+	return findings
 }
 
 // planRebuild adds the checks of a rebuild, including those of onHost, and the step that calls protect and marks the
@@ -222,24 +259,24 @@ func withoutRisks(findings []finding.Finding) []finding.Finding {
 	})
 }
 
-// planOnHost returns what remains to be done once the store is marked as destroyed. It does not log in to the host if
-// PD has a newer store there.
-func (b *rebuild) planOnHost(ctx context.Context, p *reconcile.Pass, willFence bool) (*change.Plan, error) {
+// planOnHost returns what remains to be done once the store is marked as destroyed, and what the host has contributed
+// to it. It does not log in to the host if PD has a newer store there.
+func (b *rebuild) planOnHost(ctx context.Context, p *reconcile.Pass, willFence bool) (*change.Plan, prune.Rebuild, error) {
 	sess, old := p.Session, p.Stores[0].Node.Store
 	if err := checkRebuildable(sess, p.Stores.Nodes()); err != nil {
-		return nil, err
+		return nil, prune.Rebuild{}, err
 	}
 
 	plan := change.NewPlan(change.OpForceRemove, sess.Snap)
 	plan.Steps = planUnmark(sess, old)
 
 	if topology.Successor(sess.Snap.Stores, old) != nil {
-		return plan, nil
+		return plan, prune.Rebuild{}, nil
 	}
 
 	onHost, err := prune.PlanRebuild(ctx, p, b.request.Command.Overrides, willFence)
 	if err != nil {
-		return nil, err
+		return nil, prune.Rebuild{}, err
 	}
 
 	preflight.AcceptRisks(onHost.Findings, b.request.Command.Risks)
@@ -247,7 +284,7 @@ func (b *rebuild) planOnHost(ctx context.Context, p *reconcile.Pass, willFence b
 	plan.Findings, plan.Steps = onHost.Findings, append(plan.Steps, onHost.Steps...)
 	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return nil, b.checkUnneeded(ctx, p) }
 
-	return plan, nil
+	return plan, onHost, nil
 }
 
 // planUnmark returns the step that removes the offline mark of an earlier scale-in. With the mark, tiup cluster prune
@@ -296,7 +333,7 @@ func (b *rebuild) checkUnneeded(ctx context.Context, p *reconcile.Pass) error {
 
 // checkFindings returns an error with the reason and the remediation of the findings, which no plan has shown.
 func (b *rebuild) checkFindings(findings []finding.Finding) error {
-	i := slices.IndexFunc(findings, func(f finding.Finding) bool { return f.Blocks() })
+	i := slices.IndexFunc(findings, func(f finding.Finding) bool { return f.Blocks() || f.Risk != "" && !f.Accepted })
 	if i < 0 {
 		return nil
 	}
@@ -310,7 +347,7 @@ func (b *rebuild) dueForStart(stores reconcile.Stores) reconcile.Stores {
 
 // startNewStore inspects the fenced host again, applies the steps, and waits until PD has the new store.
 func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
-	plan, err := b.planOnHost(ctx, p, false)
+	plan, _, err := b.planOnHost(ctx, p, false)
 	if err != nil {
 		return err
 	}
@@ -370,7 +407,10 @@ func reportOldCopy(ctx context.Context, sess *session.Session, old *cluster.Stor
 	return result, nil
 }
 
+// awaitSuccessor waits for the first heartbeat of the new store. It returns the error of the store's process if that fails.
 func (b *rebuild) awaitSuccessor(ctx context.Context, sess *session.Session, old *cluster.Store) (*cluster.Store, error) {
+	started := sess.Env.Now()
+
 	for waited := time.Duration(0); waited < registrationTimeout; waited += registrationInterval {
 		stores, _, err := sess.PD.Stores(ctx)
 		if err != nil {
@@ -382,6 +422,12 @@ func (b *rebuild) awaitSuccessor(ctx context.Context, sess *session.Session, old
 			return successor, nil
 		}
 
+		if waited > 0 && waited%inspectionInterval == 0 {
+			if err := b.checkNewProcess(ctx, sess, old, started); err != nil {
+				return nil, err
+			}
+		}
+
 		sess.Env.Notifier.Activity("waiting for the new store at " + old.Address + " to register with PD")
 
 		if err := sess.Env.Sleep(ctx, registrationInterval); err != nil {
@@ -390,9 +436,30 @@ func (b *rebuild) awaitSuccessor(ctx context.Context, sess *session.Session, old
 	}
 
 	err := failure.Partial.New(fmt.Sprintf("no new store has registered at %s and sent a heartbeat within %v", old.Address, registrationTimeout),
-		"check the end of tikv.log and tikv_stderr.log on its host")
+		"to find the cause: %v", advice.Diagnose.On(sess.ClusterArgs))
 
 	return nil, failure.AddHint(err, "%v", b.resume)
+}
+
+// checkNewProcess returns an error if the process of the new store has failed since the wait has started. An earlier
+// failure does not count, because the operator may have fixed its cause.
+func (b *rebuild) checkNewProcess(ctx context.Context, sess *session.Session, old *cluster.Store, started time.Time) error {
+	process := probe.InspectAddress(ctx, sess, old.Address)
+	if !process.IsFailing() || process.Running || process.IsReplaced(old.ID) {
+		return nil
+	}
+
+	hasReason := process.LastError != "" && !process.IsErrorEarlier || process.Signal != 0
+	if !(hasReason && process.Since.After(started)) && sess.Env.Now().Sub(started) < silentFailureTimeout {
+		return nil
+	}
+
+	explained := process.Explain(fmt.Sprintf("the new store in place of store %d", old.ID), sess.ClusterArgs)
+	for _, line := range explained.Evidence {
+		sess.Env.Remarkf("%s", line)
+	}
+
+	return failure.AddHint(failure.Partial.New(explained.Summary, "%v", explained.Hint()), "after the fix, %v", b.resume)
 }
 
 func (b *rebuild) dueForFinish(stores reconcile.Stores) reconcile.Stores {

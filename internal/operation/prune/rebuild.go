@@ -28,6 +28,8 @@ type Rebuild struct {
 	// Steps is empty if a new TiKV is already running. Before they run, the caller must verify that no Region needs
 	// the store.
 	Steps []change.Step
+	// CheckStart checks that the new store can start. It is nil if Steps is empty.
+	CheckStart func(context.Context) []finding.Finding
 }
 
 // PlanRebuild inspects the host of the only store of a pass, which must be in the topology. willFence is set if the
@@ -44,9 +46,14 @@ func PlanRebuild(ctx context.Context, p *reconcile.Pass, overrides []string, wil
 
 	planner.counts = &peerCounts{StoreList: planner.Cluster.ReadStores(ctx)}
 	td := planner.Teardowns[0]
-	steps := td.planRebuild(ctx, willFence)
+	rebuild := Rebuild{Steps: td.planRebuild(ctx, willFence)}
+	rebuild.Findings = td.Findings
 
-	return Rebuild{Findings: td.Findings, Steps: steps}, errors.Join(planner.counts.Err, ctx.Err())
+	if len(rebuild.Steps) > 0 {
+		rebuild.CheckStart = td.checkStart
+	}
+
+	return rebuild, errors.Join(planner.counts.Err, ctx.Err())
 }
 
 // selectOnlyData takes everything that holds no data out of the deletion plan.

@@ -151,7 +151,7 @@ func (c *connection) isBroken() bool {
 
 // scriptName recognizes a command of ebb. The scripts have their own tests, with a real shell.
 func scriptName(command sshexec.Cmd) string {
-	if strings.Contains(command.Name, "-prometheus") || slices.Contains([]string{"delete", "rename", "inspect-disk", "start-unit"}, command.Name) {
+	if strings.Contains(command.Name, "-prometheus") || slices.Contains([]string{"delete", "rename", "inspect-disk", "check-start", "start-unit"}, command.Name) {
 		return command.Name
 	}
 
@@ -247,6 +247,8 @@ func (c *connection) execute(name string, command sshexec.Cmd) (string, error) {
 		}
 	case "inspect-disk":
 		return "2049\n2000000000 1900000000 /\n", nil
+	case "check-start":
+		return "version 8.5.7\nok\n", nil
 	case "start-unit":
 		oracle.checkUnitStart(c.process, m)
 		c.process.world.startUnit(m)

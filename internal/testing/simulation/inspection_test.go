@@ -205,7 +205,7 @@ func (o observer) logIn(address string) (runner host.Runner, err error) {
 // observedHost is a connection for the scripts that change nothing.
 type observedHost struct{ *connection }
 
-var readOnlyScripts = []string{"true", "evidence", "facts", "find", "inspect-disk", "read-pd-clock", "find-pd-data"}
+var readOnlyScripts = []string{"true", "evidence", "facts", "find", "inspect-disk", "check-start", "read-pd-clock", "find-pd-data"}
 
 // Run implements simulatedHost.
 func (h observedHost) Run(_ context.Context, command sshexec.Cmd) (output string, err error) {
