@@ -21,6 +21,7 @@ const (
 	exitRefused      = 3
 	exitInconclusive = 5
 	exitInProgress   = 7
+	exitPartial      = 8
 	exitCancelled    = 11
 )
 

@@ -14,7 +14,6 @@ func TestRebuildDamagedStore(t *testing.T) {
 	h := c.newHost()
 	h.run("mkdir -p -m 777 /nvme/raft")
 	damaged := h.addStore("z3", "raft-engine.dir: /nvme/raft")
-	h.addUnrelatedFiles("/nvme/raft/backup/full.tar")
 	old.prune()
 
 	h.crash(tikvUnit)
@@ -22,8 +21,19 @@ func TestRebuildDamagedStore(t *testing.T) {
 	damaged.waitUntilSilent()
 	damaged.waitForElections()
 
-	diagnosis := c.start("ebb diagnose lab").expectExit(0, exitRefused)
-	dryRun := c.run("%s", diagnosis.printedCommand("--rebuild"))
+	c.waitForCause("its data is damaged")
+	check := c.start("ebb diagnose lab").expectExit(exitRefused).printedCommand("--rebuild")
+
+	// Before 7.6, TiKV takes any entry of its Raft directory for Raft data.
+	if *version < "v7.6" {
+		h.run("mkdir /nvme/raft/backup")
+		c.start("%s", check).expectExit(exitRefused)
+		h.run("mv /nvme/raft/backup /nvme")
+	} else {
+		h.addUnrelatedFiles("/nvme/raft/backup/full.tar")
+	}
+
+	dryRun := c.run("%s", check)
 
 	// This is also the limit of a store that registers later.
 	c.pd("POST", "/stores/limit", object{"type": "add-peer", "rate": comparisonLimit}, nil)
