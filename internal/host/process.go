@@ -228,7 +228,7 @@ func (v *Facts) readLog(p *liveness.Process, loop *crashLoop, now time.Time) (fa
 		case strings.Contains(entry.Message, "TiKV is ready to serve"):
 			p.Ready, p.LastError, failures = at, "", nil
 		case strings.HasPrefix(entry.Message, "Welcome to "):
-			if at.Sub(p.Ready) > maxLoopGap {
+			if !p.Running || at.Sub(p.Ready) > maxLoopGap {
 				lastingReady = p.Ready
 			}
 

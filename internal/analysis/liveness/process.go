@@ -349,7 +349,7 @@ func (h *Process) WarnBeforeRemoval(id cluster.StoreID, clusterArgs advice.Clust
 	case h.IsDamaged():
 		f.Remediation = advice.Advice{}
 	case cause.IsInherited():
-		f.Evidence = append(f.Evidence, "a new store on this host would fail in the same way")
+		f.Evidence = append(f.Evidence, "without a fix, a new store on this host would fail in the same way")
 	case cause.Data == DataNotInvolved:
 		f.Evidence = append(f.Evidence, "nothing shows that its data is damaged, so a fix can save the store")
 	}

@@ -52,8 +52,11 @@ func (td *teardown) checkStart(ctx context.Context) []finding.Finding {
 		td.checkLeftovers(release)
 	}
 
-	// No check covers some causes, such as a label that PD rejects.
-	if process.IsFailing() && process.Cause().IsInherited() && finding.Verdict(td.Findings) == finding.OK {
+	// Only a start shows whether TiKV accepts the flags of its script, and PD its labels and its version.
+	fix := process.Cause().Fix
+	isUnchecked := fix == liveness.FixLabels || fix == liveness.FixVersion || strings.HasPrefix(process.LastError, "error: Found argument")
+
+	if process.IsFailing() && isUnchecked {
 		td.reportUnverifiedStart("the old store still fails: " + process.Cause().Summary)
 	}
 
