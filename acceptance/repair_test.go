@@ -3,6 +3,7 @@ package acceptance
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -51,7 +52,9 @@ func (s store) expectReplicaCounts(watchCode int) {
 			c.t.Errorf("%s counts %d Regions; PD had %d before, and %d afterwards", command.line, count.Lacking, before, after)
 		}
 
-		if count.NoMajority == nil || *count.NoMajority != 0 {
+		// Only the diagnosis finds out whether a slow store still writes.
+		isUnknown := count.NoMajority == nil
+		if isUnknown && strings.Contains(command.line, "diagnose") || !isUnknown && *count.NoMajority != 0 {
 			c.t.Errorf("%s does not report that every Region has a majority", command.line)
 		}
 	}
