@@ -27,22 +27,26 @@ A removal this short shows at most its first steps.
 The median of %d alternating runs was %v for tiup cluster display, and %v for ebb display.
 `
 
-// This scenario measures ebb and tiup for the report. It asserts nothing about their speed.
+// This scenario measures ebb and tiup for the report. It asserts only that --speed auto raises the limit.
 func TestCompareWithTiup(t *testing.T) {
 	c := startScenario(t)
 
 	tiupDisplay, ebbDisplay := compareDisplays(c)
 
-	withTiup := measureRemoval(c, func(s store) (finish func()) {
+	withTiup, _ := measureRemoval(c, func(s store) (finish func()) {
 		c.run("tiup cluster scale-in lab -N %s --yes %s", s.address, tiupTimeouts)
 		return func() { c.run("tiup cluster prune lab --yes %s", tiupTimeouts) }
 	})
-	withEbb := measureRemoval(c, func(s store) (finish func()) {
+	withEbb, highestLimit := measureRemoval(c, func(s store) (finish func()) {
 		job := c.start("ebb scale-in lab -N %d --speed auto --prune --yes", s.id)
 		return func() { job.expectExit(0) }
 	})
 
 	c.start("grep -rh msg=speed .local/state/ebb/logs").wait() // The transcript shows why the speed has changed or not.
+
+	if highestLimit <= comparisonLimit {
+		t.Error("--speed auto has never raised the limit")
+	}
 
 	report.measurements = fmt.Sprintf(comparisonFormat, withTiup, withEbb, comparisonLimit, displayRuns, tiupDisplay, ebbDisplay)
 }
@@ -54,9 +58,9 @@ func measureCommand(c *cluster, line string) time.Duration {
 	return time.Since(started)
 }
 
-// measureRemoval replaces the store of zone z1, and returns the cells of a row of the comparison. It calls finish
-// when the store is Tombstone.
-func measureRemoval(c *cluster, start func(store) (finish func())) string {
+// measureRemoval replaces the store of zone z1, and returns the cells of a row of the comparison, and the highest limit
+// of the target store. It calls finish when the store is Tombstone.
+func measureRemoval(c *cluster, start func(store) (finish func())) (row string, highestLimit float64) {
 	old := c.storeIn("z1")
 	target := c.addStore("z1")
 	target.setAddPeerLimit(comparisonLimit)
@@ -80,7 +84,7 @@ func measureRemoval(c *cluster, start func(store) (finish func())) string {
 
 	regions, inserts, started := len(old.regions()), c.writer.count(), time.Now()
 	finish := start(old)
-	highestLimit := float64(comparisonLimit)
+	highestLimit = float64(comparisonLimit)
 
 	c.waitUntil("the store is Tombstone", func() bool {
 		limit, _ := target.temporaryLimit("add-peer")
@@ -96,7 +100,7 @@ func measureRemoval(c *cluster, start func(store) (finish func())) string {
 
 	return fmt.Sprintf("%d | %v | %v | %v | %v | %v / %v | %v / %v", regions,
 		event.Plan.Estimate.TimeLeft.Round(time.Second), highestLimit, migration.Round(time.Second), total.Round(time.Second),
-		percentile(before, 50), percentile(before, 99), percentile(during, 50), percentile(during, 99))
+		percentile(before, 50), percentile(before, 99), percentile(during, 50), percentile(during, 99)), highestLimit
 }
 
 // percentile returns 0 if there are no samples.

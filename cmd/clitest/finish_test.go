@@ -122,6 +122,9 @@ func TestAdviceFinishesRemoval(t *testing.T) {
 
 // A removal is a cluster of four stores in simulated time, in which store 4 is deployed in a sandbox.
 type removal struct {
+	// dialStatus connects to the status port of a healthy store. If it is nil, those ports are closed.
+	dialStatus func(context.Context) (net.Conn, error)
+
 	t     *testing.T
 	pd    *pdtest.PD
 	host  *sandbox
@@ -253,8 +256,13 @@ func (r *removal) sleep(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-func (r *removal) dial(_ context.Context, _, address string) (net.Conn, error) {
+func (r *removal) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	_, hasNewStore := r.pd.Store(9)
+
 	switch {
+	case r.dialStatus != nil && strings.HasSuffix(address, ":20180") && (hasNewStore || cluster.HostOf(address) != finishHost):
+		return r.dialStatus(ctx)
+
 	case r.isHostDown() && cluster.HostOf(address) == finishHost:
 		return nil, syscall.ETIMEDOUT
 

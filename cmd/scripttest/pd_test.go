@@ -96,8 +96,13 @@ type pdCommand = func(*testscript.TestScript, *scriptPD, *words)
 
 // pdChanges are the pd subcommands that change state. They can also follow "then" in a fault.
 var pdChanges = map[string]func(*pdtest.PD, *words){
-	"add-stores": func(pd *pdtest.PD, w *words) { pd.AddStores(ids(w)...) },
-	"store":      setStore,
+	"add-stores": func(pd *pdtest.PD, w *words) {
+		for _, id := range ids(w) {
+			pd.AddStores(id)
+			pd.EditStore(id, func(s *cluster.Store) { s.StatusAddress = fmt.Sprintf("127.0.1.%d:20180", id) }) // a plan connects to it
+		}
+	},
+	"store": setStore,
 	"regions": func(pd *pdtest.PD, w *words) {
 		n := w.int()
 		pd.AddRegions(n, ids(w)...)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/host"
+	"ebb/internal/host/statusapi"
 )
 
 // dialTimeout bounds one dial. A running machine refuses a connection immediately, and a lost packet
@@ -52,4 +53,9 @@ func probePort(ctx context.Context, dial dialFunc, address string, timeout time.
 	}
 
 	return host.PortUnknown
+}
+
+// OptionalStatus returns a client for status ports that connects as a probe does, with [Env.Dial].
+func (c *Conn) OptionalStatus() statusapi.Client {
+	return statusapi.Client{TLS: c.Status.TLS, Dial: c.withManageHost(c.Env.Dial)}
 }

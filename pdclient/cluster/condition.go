@@ -155,7 +155,7 @@ func (s *Store) Slow() bool {
 // CanHang reports whether the store's metrics are consistent with a hung disk. An overloaded disk looks
 // the same.
 func (s *Store) CanHang(now time.Time) bool {
-	return s.Engine() == TiKV && s.Live(now) && s.Slow() && s.WriteLatency != nil
+	return s.Engine() == TiKV && s.Live(now) && s.Slow() && (s.WriteLatency != nil || ParseRelease(s.Version).AtLeast(6, 6))
 }
 
 // hasLostContact reports whether s gets no responses from other. If other has just started, the score may be

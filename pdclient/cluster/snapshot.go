@@ -145,11 +145,6 @@ func (s *Snapshot) LeaderURL() string {
 	return cmp.Or(s.Members.Leader.ClientURLs...)
 }
 
-// HasWriteLatency reports whether any store reports its write latency, which needs PD and TiKV 6.6.
-func (s *Snapshot) HasWriteLatency() bool {
-	return slices.ContainsFunc(s.Stores, func(store Store) bool { return store.WriteLatency != nil })
-}
-
 // LocationLabels returns the longest list of location labels in the replication config or any placement
 // rule. The widest label comes first, as in zone, host.
 func (s *Snapshot) LocationLabels() []string {

@@ -113,7 +113,7 @@ type Store struct {
 	// NetworkSlowScore rates the connection to each other store from 1 to 100 (unreachable). Healthy
 	// connections are omitted.
 	NetworkSlowScore map[StoreID]int `json:"network_slow_score,omitempty"`
-	// WriteLatency is the recent write latency, or nil if PD does not report it (before 6.6).
+	// WriteLatency is the recent write latency, or nil if PD does not report it, as with TiKV 6.5 and 7.5.
 	WriteLatency *time.Duration `json:"write_latency_ns,omitempty"`
 	// Hangs is set by the caller if it observed that the store's disk completes no writes. PD does not
 	// report this.

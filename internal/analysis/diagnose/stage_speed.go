@@ -134,7 +134,7 @@ func checkAddPeerLimit(a *analyzer) {
 		f.Summary += "; the actual rate is lower, so the target stores are the bottleneck"
 		f.withAdvicef("check the disk, CPU and network of %s", stores)
 	case a.Tuned, a.movement.State == movement.Drained:
-	case !a.release.HasLimitTTL() || !a.HasWriteLatency(): // ebb tune does not change the limits in these cases
+	case !a.release.HasLimitTTL(): // ebb tune does not change the limits
 		f.withAdvice(raise(stores, 2*limit)).
 			withDanger(fmt.Sprintf("%s; the limit stays until you restore it to %.0f",
 				moreLoad, limit))

@@ -13,11 +13,21 @@ import (
 	"ebb/pdclient/cluster"
 )
 
+// defaultSnapshotMiB is the default of TiKV's server.snap-io-max-bytes-per-sec, in MiB.
+const defaultSnapshotMiB = 100
+
+// SetSnapshotBandwidth adapts a new forecast to target stores that receive mib MiB per second. 0 stands for the default.
+func (o *Forecast) SetSnapshotBandwidth(mib float64) {
+	if factor := mib / defaultSnapshotMiB; factor > 0 {
+		o.Fastest = math.Floor(o.Fastest * factor)
+		o.MaxSpeedDuration = min(o.MinDuration, time.Duration(float64(o.MaxSpeedDuration)/factor))
+	}
+}
+
 // forecastTime estimates the duration under the current store limits and under the highest useful ones.
 func (s *Survey) forecastTime(forecast *Forecast) {
-	// snapshotMiB is the Region size that a TiKV can receive per minute. server.snap-io-max-bytes-per-sec
-	// is 100 MiB/s, and a snapshot is half the Region size that PD reports.
-	const snapshotMiB = 2 * 100 * 60
+	// snapshotMiB is the Region size that a TiKV can receive per minute. A snapshot is half the size that PD reports.
+	const snapshotMiB = 2 * defaultSnapshotMiB * 60
 
 	forecast.Cost = s.total.cost / max(s.total.regions, 1)
 	forecast.Fastest = math.Floor(snapshotMiB * s.total.cost / max(s.total.mib, 1))

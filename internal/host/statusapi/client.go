@@ -14,6 +14,8 @@ import (
 	"net"
 	"net/http"
 	"path"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -80,7 +82,21 @@ type StoreConfig struct {
 		Address string `json:"advertise-addr"`
 		// NetworkInterval is the interval of the connectivity checks between stores; "0s" disables them.
 		NetworkInterval string `json:"inspect-network-interval"`
+		// SnapshotBandwidth is a size such as "100MiB", per second.
+		SnapshotBandwidth string `json:"snap-io-max-bytes-per-sec"`
 	} `json:"server"`
+}
+
+// SnapshotMiB returns how many MiB of snapshots the store receives per second at most. It is 0 if that is unknown or unlimited.
+func (c *StoreConfig) SnapshotMiB() float64 {
+	for unit, mib := range map[string]float64{"KiB": 1.0 / 1024, "MiB": 1, "GiB": 1024} {
+		if number, ok := strings.CutSuffix(c.Server.SnapshotBandwidth, unit); ok {
+			count, _ := strconv.ParseUint(number, 10, 32)
+			return float64(count) * mib
+		}
+	}
+
+	return 0
 }
 
 // Config returns the configuration of the store at a status address, and whether it could be read.

@@ -6,6 +6,7 @@
 package tune
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -81,17 +82,17 @@ func CheckSupported(snap *cluster.Snapshot) error {
 	return nil
 }
 
-// CheckTunable returns an error if a scale-in has to stay at PD's configured limits. In addition to
-// [CheckSupported], it requires the write latencies of the stores, unless the speed is unlimited.
+// CheckTunable returns an error if --speed auto would not raise the speed now. A latency that PD lacks is no obstacle.
 // leaving are the stores of the scale-in, which can still be Up.
-func CheckTunable(snap *cluster.Snapshot, leaving []cluster.StoreID, unlimited bool) error {
-	if err := CheckSupported(snap); err != nil || unlimited {
-		return err
+func CheckTunable(snap *cluster.Snapshot, leaving []cluster.StoreID) error {
+	stores := lists.Without(snap.Stores, func(s cluster.Store) bool { return slices.Contains(leaving, s.ID) && s.Dead(snap.ReadAt) })
+	for i, s := range stores {
+		if !s.Slow() {
+			stores[i].WriteLatency = cmp.Or(s.WriteLatency, new(time.Duration))
+		}
 	}
 
-	isDeadAndLeaving := func(s cluster.Store) bool { return slices.Contains(leaving, s.ID) && s.Dead(snap.ReadAt) }
-
-	byStore, unknown := Latencies(lists.Without(snap.Stores, isDeadAndLeaving), snap.ReadAt)
+	byStore, unknown := Latencies(stores, snap.ReadAt)
 	if unknown != "" {
 		return errors.New(unknown)
 	}
@@ -101,6 +102,11 @@ func CheckTunable(snap *cluster.Snapshot, leaving []cluster.StoreID, unlimited b
 	}
 
 	return nil
+}
+
+// NoLatencyError returns the error for a store whose latency is neither in PD nor on a status port that ebb can read.
+func NoLatencyError(s *cluster.Store) error {
+	return fmt.Errorf("PD has no latency data for store %d, and ebb gets none from its status port %s", s.ID, s.StatusAddress)
 }
 
 // Unlimited is the speed at which the store limits are unlimited.
@@ -137,7 +143,7 @@ func Latencies(stores []cluster.Store, now time.Time) (byStore map[cluster.Store
 		case s.IsBusy || s.Slow():
 			byStore[s.ID] = worstLatency
 		case s.WriteLatency == nil:
-			unknown = "PD has no latency data for store " + s.ID.String() + "; this requires PD and TiKV 6.6 or later"
+			unknown = NoLatencyError(s).Error()
 		default:
 			byStore[s.ID] = *s.WriteLatency
 		}

@@ -5,7 +5,6 @@ package sampling
 import (
 	"context"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/progress"
-	"ebb/internal/migration/tune"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -84,8 +82,12 @@ func (s *Sampler) RecordEvent(e progress.Event) {
 
 // ObserveLatency keeps the write latency of the slowest store for the next samples.
 func (s *Sampler) ObserveLatency(stores []cluster.Store, at time.Time) {
-	if latencies, _ := tune.Latencies(stores, at); len(latencies) > 0 {
-		s.latency = slices.Max(slices.Collect(maps.Values(latencies)))
+	s.latency = 0
+
+	for _, store := range stores {
+		if store.WriteLatency != nil && store.Engine() == cluster.TiKV && store.Live(at) {
+			s.latency = max(s.latency, *store.WriteLatency)
+		}
 	}
 }
 

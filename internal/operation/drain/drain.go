@@ -14,6 +14,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/host/statusapi"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
 	"ebb/internal/observe/evidence"
@@ -36,6 +37,8 @@ type Monitor struct {
 
 	watch   progress.Watch
 	sampler *sampling.Sampler
+	// meter is nil unless a tuner needs the latencies that PD lacks.
+	meter *statusapi.Meter
 	// latest has the stores as they were just read; nil if none is leaving, or PD did not respond.
 	latest *cluster.Snapshot
 
@@ -173,6 +176,11 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, latest *cluste
 	m.observeLimits(p.Limits(ctx))
 	m.observeHeartbeats(latest)
 	m.diagnose(ctx, p, latest)
+
+	if m.meter != nil {
+		m.meter.Fill(ctx, p.Session.OptionalStatus(), latest, p.Session.Env.Now())
+	}
+
 	m.sampler.ObserveLatency(latest.Stores, latest.ReadAt)
 
 	m.watch.PDElectedAt = p.Session.PDElectedAt

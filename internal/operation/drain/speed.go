@@ -5,56 +5,110 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
+	"ebb/internal/host/statusapi"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/tune"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
+	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
 )
 
 // PlanSpeed adds the speed to a plan whose stores leave as in forecast, which may be nil.
-func PlanSpeed(sess *session.Session, plan *change.Plan, forecast *placement.Forecast, speed job.Speed, isRepair bool) {
+func PlanSpeed(ctx context.Context, sess *session.Session, plan *change.Plan, forecast *placement.Forecast, speed job.Speed, isRepair bool) {
 	forecast = cmp.Or(forecast, new(placement.Forecast))
 	if isRepair {
 		plan.Estimate = forecast.RepairEstimate()
 		plan.View.Repair = &change.RepairView{Estimate: plan.Estimate, UnknownTimeReason: forecast.UnknownTimeReason}
 	}
 
-	isSupported := tune.CheckSupported(sess.Snap) == nil && sess.Snap.HasWriteLatency()
+	unsupported := tune.CheckSupported(sess.Snap)
+	mayUseAuto := speed == job.AutoSpeed || speed == job.DefaultSpeed && (isRepair || forecast.MinDuration >= minTunedDuration)
 
-	text := advice.Text("raised gradually while write latency stays normal")
-	if speed == job.MaxSpeed {
-		text = advice.Text("as fast as disks and network allow; queries will be slower")
+	if unsupported == nil && mayUseAuto {
+		configs := readConfigs(ctx, sess, sess.Snap)
+		forecast.SetSnapshotBandwidth(lowestBandwidth(configs, forecast.TargetStores))
+		unsupported = checkLatencySources(sess.Snap, configs)
 	}
 
-	if err := tune.CheckTunable(sess.Snap, plan.StoreIDs(), speed == job.MaxSpeed); err != nil {
-		forecast.MaxSpeedDuration = forecast.MinDuration
+	text := advice.Text("raised gradually while write latency stays normal")
 
-		why := advice.Text(err.Error())
-		if !isSupported {
-			why = advice.New("%v%v", why, describeManualSpeed(sess, forecast.LimitBottleneck.Stores))
-		}
+	switch held := tune.CheckTunable(sess.Snap, plan.StoreIDs()); {
+	case unsupported != nil:
+		why := advice.New("%v%v", unsupported, describeManualSpeed(sess, forecast.LimitBottleneck.Stores))
+		text, forecast.MaxSpeedDuration = advice.New("not raised: %v", why), forecast.MinDuration
 
-		if !isSupported && isRepair {
+		if isRepair {
 			plan.View.Repair.UntunableReason = why
 		}
-
-		text = advice.New("not raised: %v", why)
-		if isSupported { // the tuner tries again
-			text = advice.New("not raised for now: %v", why)
-		}
+	case speed == job.MaxSpeed:
+		text = advice.Text("as fast as disks and network allow; queries will be slower")
+	case held != nil: // the tuner tries again
+		text, forecast.MaxSpeedDuration = advice.New("not raised for now: %v", held), forecast.MinDuration
 	}
 
 	if speed != job.DefaultSpeed {
 		plan.View.Speed = text
 	}
+}
+
+const (
+	// minTunedDuration is the duration below which a plan does not look for a higher speed, because a baseline takes too long.
+	minTunedDuration = 2 * time.Minute
+	// configTimeout is short, because a firewall can drop the connections to status ports.
+	configTimeout = 2 * time.Second
+)
+
+// readConfigs returns the configuration of each live TiKV store, which is nil if its status port does not respond.
+func readConfigs(ctx context.Context, sess *session.Session, snap *cluster.Snapshot) map[cluster.StoreID]*statusapi.StoreConfig {
+	ctx, cancel := context.WithTimeout(ctx, configTimeout)
+	defer cancel()
+
+	stores := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.Engine() == cluster.TiKV && s.Live(snap.ReadAt) })
+	responses := parallel.Map(stores, func(s *cluster.Store) *statusapi.StoreConfig {
+		if config, ok := sess.OptionalStatus().Config(ctx, s.StatusAddress); ok {
+			return &config
+		}
+
+		return nil
+	})
+
+	configs := make(map[cluster.StoreID]*statusapi.StoreConfig)
+	for i, s := range stores {
+		configs[s.ID] = responses[i]
+	}
+
+	return configs
+}
+
+// lowestBandwidth returns the MiB of snapshots that every target store can receive per second, or 0 if one is unknown.
+func lowestBandwidth(configs map[cluster.StoreID]*statusapi.StoreConfig, targets []cluster.StoreID) float64 {
+	if len(targets) == 0 {
+		return 0
+	}
+
+	return slices.Min(lists.Map(targets, func(id cluster.StoreID) float64 {
+		return cmp.Or(configs[id], new(statusapi.StoreConfig)).SnapshotMiB()
+	}))
+}
+
+// checkLatencySources returns an error if PD lacks the latency of a store whose status port has not responded.
+func checkLatencySources(snap *cluster.Snapshot, configs map[cluster.StoreID]*statusapi.StoreConfig) error {
+	for _, s := range snap.Stores {
+		if config, wasAsked := configs[s.ID]; wasAsked && config == nil && s.WriteLatency == nil && !s.Slow() {
+			return tune.NoLatencyError(&s)
+		}
+	}
+
+	return nil
 }
 
 // describeManualSpeed returns a further sentence with the command that raises the limit of a slow store, if there is one.
@@ -82,6 +136,9 @@ type Tuner struct {
 	// scope is nil until a diagnosis has found the target stores.
 	scope *tune.Scope
 	pace  tune.Pace
+	// configs are those of the stores when the number of target stores has last grown.
+	configs     map[cluster.StoreID]*statusapi.StoreConfig
+	targetCount int
 	// baseline is the snapshot from the last change of speed. decidedAt is the time of the last decision.
 	baseline  *cluster.Snapshot
 	decidedAt time.Time
@@ -98,7 +155,7 @@ type Tuner struct {
 // At the default speed, the tasks of the tuner are never due.
 func NewTuner(env *session.Env, monitor *Monitor, speed job.Speed) *Tuner {
 	if speed != job.DefaultSpeed {
-		monitor.Interval = min(monitor.Interval, tune.ObserveInterval)
+		monitor.Interval, monitor.meter = min(monitor.Interval, tune.ObserveInterval), new(statusapi.Meter)
 	}
 
 	return &Tuner{env: env, monitor: monitor, pace: tune.NewPace(time.Time{}), stopped: speed == job.DefaultSpeed}
@@ -181,6 +238,12 @@ func (t *Tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State
 		open := *forecast
 		open.TargetStores = lists.Without(forecast.TargetStores, own.IsCordoned)
 
+		if count := len(open.TargetStores); count > t.targetCount {
+			t.configs, t.targetCount = readConfigs(ctx, p.Session, diagnosed), count
+		}
+
+		open.SetSnapshotBandwidth(lowestBandwidth(t.configs, open.TargetStores))
+
 		t.scope = tune.NewScope(diagnosed, &open)
 		if report.Forecast == nil {
 			t.scope.Err = errors.New("could not read the Regions")
@@ -244,7 +307,7 @@ func (t *Tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
 
 // stop returns to PD's own speed for good, and reports why.
 func (t *Tuner) stop(ctx context.Context, p *reconcile.Pass, why string) {
-	t.stopped = true
+	t.stopped, t.monitor.meter = true, nil
 
 	err := p.Wish(ctx, func(run *limits.ProcessWishes) { run.Speed = nil })
 	if err == nil && (t.wish.IsAboveDefault() || p.LimitController().IsSpeedRestored()) {

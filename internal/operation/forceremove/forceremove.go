@@ -147,13 +147,15 @@ func pdctlCommand(sess *session.Session) string {
 // newConfirmation completes a plan that ends with the stores marked as destroyed, and asks for the address of each.
 // action is the format of that question, for the ID of a store. report, which can be nil, has the forecast of the
 // repair. The caller adds Change.Verify, and the steps of later tasks.
-func (c *command) newConfirmation(p *reconcile.Pass, planner *planner, report *diagnose.Report, action string) *reconcile.Confirmation {
+func (c *command) newConfirmation(
+	ctx context.Context, p *reconcile.Pass, planner *planner, report *diagnose.Report, action string,
+) *reconcile.Confirmation {
 	plan := planner.plan
 	c.alternatives = plan.Alternatives
 
 	report = cmp.Or(report, new(diagnose.Report))
 	plan.Replicas = report.Replicas
-	drain.PlanSpeed(p.Session, plan.Plan, report.Forecast, c.request.Command.Speed, true)
+	drain.PlanSpeed(ctx, p.Session, plan.Plan, report.Forecast, c.request.Command.Speed, true)
 
 	confirmation := &reconcile.Confirmation{
 		Plan:       plan.Plan,

@@ -180,7 +180,7 @@ func (b *rebuild) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		return planner.recheckBeforeDelete(ctx)
 	}
 
-	c := b.newConfirmation(p, planner, report, "replace store %d with an empty store")
+	c := b.newConfirmation(ctx, p, planner, report, "replace store %d with an empty store")
 	c.Plan.Steps = slices.Concat(c.Plan.Steps, onHost.Steps)
 	c.Change.Verify = func(context.Context) error {
 		planner.advance(p)

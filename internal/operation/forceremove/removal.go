@@ -114,7 +114,7 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	o.noteUnfenced(planner.plan.Steps)
 
-	c := o.newConfirmation(p, planner, report, "permanently remove store %d")
+	c := o.newConfirmation(ctx, p, planner, report, "permanently remove store %d")
 	c.Change.Verify = func(ctx context.Context) error {
 		planner.advance(p)
 		return planner.saveHostRecords(ctx)

@@ -329,7 +329,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	})
 
 	directToTargets(plan, o.targets(sess.Snap))
-	drain.PlanSpeed(sess, plan, plan.Forecast, o.Speed, o.removesDeadStores())
+	drain.PlanSpeed(ctx, sess, plan, plan.Forecast, o.Speed, o.removesDeadStores())
 
 	if o.Speed != job.DefaultSpeed {
 		// A note is not needed if this command remedies it.

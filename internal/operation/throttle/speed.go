@@ -111,7 +111,7 @@ func (o *SpeedOptions) propose(ctx context.Context, p *reconcile.Pass) (*reconci
 		plan.Findings = append(plan.Findings, cause)
 	}
 
-	drain.PlanSpeed(sess, plan, report.Forecast, o.Speed, false)
+	drain.PlanSpeed(ctx, sess, plan, report.Forecast, o.Speed, false)
 	plan.SetFollowUp("ebb will control the speed until the scale-in finishes.")
 
 	c := reconcile.NewConfirmation(plan, "Speed up the scale-in?")
