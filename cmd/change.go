@@ -60,15 +60,15 @@ func (o *changeOptions) registerConfirm(c *cobra.Command) {
 
 // registerDigest adds the flag of the commands that store a job.
 func (o *changeOptions) registerDigest(c *cobra.Command) {
-	c.Flags().StringVar(&o.digest, "digest", "", "with --yes, refuse any plan without this `DIGEST`; --dry-run prints it")
+	c.Flags().StringVar(&o.digest, "digest", "", "with --yes, approve only the plan with this `DIGEST`, which --dry-run prints")
 }
 
 func (o *changeOptions) registerOverride(c *cobra.Command) {
-	c.Flags().StringSliceVar(&o.overrides, "override", nil, "override the protection with this `ID`; a refusal prints it")
+	c.Flags().StringSliceVar(&o.overrides, "override", nil, "override the protection with this `ID`, which a refusal prints")
 }
 
 func (o *changeOptions) registerReason(c *cobra.Command) {
-	c.Flags().StringVar(&o.reason, "reason", "", "record `TEXT` in the job and in the audit log")
+	c.Flags().StringVar(&o.reason, "reason", "", "record this `TEXT` in the job and in the audit log")
 }
 
 // canPickStores reports whether stores may be selected interactively. That requires a terminal, and none

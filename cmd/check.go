@@ -74,7 +74,8 @@ What happens if they fail now?
   that has no store.
 
 The exit status reflects the first question. With --lost, ebb answers only the
-second question, and the exit status reflects that one.` +
+second question, and the exit status reflects that one. --lost considers
+neither DR auto-sync nor PD's maintenance lock.` +
 			readExitStatus(ExitRefused, ExitInconclusive),
 		Example: `  # Find the best stores to scale in
   ebb check prod
@@ -119,7 +120,7 @@ second question, and the exit status reflects that one.` +
 
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
-	c.Flags().StringArrayVar(&opts.zones, "zone", nil, "select all stores with the label `LABEL=VALUE`")
+	c.Flags().StringArrayVar(&opts.zones, "zone", nil, "select all stores that have this `LABEL=VALUE`")
 	registerVerbose(c, &opts.verbose, "also list the checks that passed; without -N, check every store")
 	c.Flags().BoolVar(&opts.lost, "lost", false, "only check what happens if the stores fail now")
 	c.Flags().IntVar(&opts.pick, "pick", 2, "without -N, recommend the best sets of up to `N` stores")

@@ -50,12 +50,11 @@ func newDiagnoseCommand(env *Env) *cobra.Command {
 	var opts diagnoseOptions
 	c := &cobra.Command{
 		Use:        "diagnose [CLUSTER] [-N NODE[,NODE]]",
-		Short:      "Explain why a scale-in is stuck or slow",
+		Short:      "Explain a stuck or slow scale-in, or a failed store",
 		SuggestFor: []string{"doctor", "explain", "why"},
-		Long: `Explain why Regions remain on the stores that are being scaled in, or why the
-migration is slow. The first line is the conclusion. The causes follow, most
-severe first, each with a recommended fix. One line summarizes PD's operators;
-ebb operator lists them.
+		Long: `Explain why a scale-in is stuck or slow, or why a store has failed. The first
+line is the conclusion. The causes follow, most severe first, each with a
+recommended fix. One line summarizes PD's operators; ebb operator lists them.
 
 If an outage delays the report, ebb prints an early result to stderr. It
 lists the failed PD members and stores, followed by the status of each host.
@@ -80,7 +79,7 @@ or label values. --redact=false keeps them, for use within your own team.
 
 --list lists all causes that ebb can detect. ebb help CAUSE describes each one.` +
 			readExitStatus(ExitRefused, ExitInconclusive),
-		Example: `  # Diagnose all running scale-ins
+		Example: `  # Diagnose the cluster and all running scale-ins
   ebb diagnose prod
 
   # Diagnose one store, and measure its migration rate for 30 seconds

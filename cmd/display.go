@@ -70,7 +70,7 @@ values of a zone now and after the scale-in.
 
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
-	c.Flags().StringSliceVarP(&opts.roles, "role", "R", nil, "show only nodes with these `ROLE`s, such as tikv")
+	c.Flags().StringSliceVarP(&opts.roles, "role", "R", nil, "show only nodes with these `ROLES`, such as tikv")
 
 	return c
 }

@@ -20,11 +20,19 @@ type flagGroup string
 
 // The groups of flags. A flag without an annotation belongs to the operation.
 const (
-	operationFlags  flagGroup = ""
+	operationFlags  flagGroup = "Flags"
+	migrationFlags  flagGroup = "Migration flags"
+	fencingFlags    flagGroup = "Fencing flags"
+	teardownFlags   flagGroup = "Flags that require --prune"
+	approvalFlags   flagGroup = "Approval flags"
+	waitingFlags    flagGroup = "Flags for waiting"
 	connectionFlags flagGroup = "Connection"
 	sshFlags        flagGroup = "SSH"
 	outputFlags     flagGroup = "Output"
 )
+
+// operationFlagGroups lists the groups that the help of a command describes, in order.
+var operationFlagGroups = []flagGroup{operationFlags, migrationFlags, fencingFlags, teardownFlags, approvalFlags, waitingFlags}
 
 // sharedFlagGroups lists the groups of ebb help flags, in order.
 var sharedFlagGroups = []flagGroup{connectionFlags, sshFlags, outputFlags}
@@ -60,12 +68,11 @@ func registerVerbose(c *cobra.Command, verbose *bool, usage string) {
 }
 
 func registerRisks(c *cobra.Command, risks *[]string) {
-	c.Flags().StringSliceVar(risks, "accept-risk", nil, "accept a refusal's `RISK` (see ebb help risks)")
+	c.Flags().StringSliceVar(risks, "accept-risk", nil, "continue despite this `RISK`, which a refusal names (see ebb help risks)")
 }
 
 func registerDir(c *cobra.Command, dir *string) {
-	c.Flags().StringVar(dir, "dir", "",
-		"backup `DIRECTORY` (default ~/.local/state/ebb/metadata)")
+	c.Flags().StringVar(dir, "dir", "", "the `DIRECTORY` of the backups (default ~/.local/state/ebb/metadata)")
 	_ = c.MarkFlagDirname("dir") // the flag exists
 }
 

@@ -24,7 +24,7 @@ func newForceRemoveCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:        "force-remove [CLUSTER] -N NODE[,NODE]",
-		Short:      "Remove stores whose hosts are permanently lost",
+		Short:      "Remove permanently lost stores, or rebuild a damaged store",
 		SuggestFor: []string{"force", "unsafe", "unsafe-recovery"},
 		Long: `Remove stores that send no heartbeats and will never come back. This cannot be
 undone. Without -N, you can select from these stores in a terminal.
@@ -84,6 +84,10 @@ still replaces the peers, but the other steps wait until you repeat the command.
 	opts.registerOverride(c)
 	opts.registerNotify(c)
 	registerRisks(c, &opts.risks)
+
+	setFlagGroup(c.Flags(), fencingFlags, "fence-hook", "fence-hook-timeout", "observe")
+	setFlagGroup(c.Flags(), approvalFlags, "yes", "digest", "accept-risk", "override", "reason")
+	setFlagGroup(c.Flags(), waitingFlags, "timeout", "interval", "notify")
 
 	return c
 }

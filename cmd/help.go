@@ -170,11 +170,8 @@ const helpWidth = 80
 // limitHelpWidth returns the width of the help on a terminal. A width of 0 means that the output is not a terminal.
 func limitHelpWidth(width int) int { return min(cmp.Or(width, helpWidth), helpWidth) }
 
-// exitCodeColumn matches the codes in the exit status section of a command.
-var exitCodeColumn = regexp.MustCompile(`(?m)^ +\d+`)
-
-// helpText returns the output of --help for a terminal of the given width. It only names the shared flags and the
-// exit codes, which help topics and the man page describe.
+// helpText returns the output of --help for a terminal of the given width. It only names the shared flags, which a
+// help topic and the man page describe.
 func helpText(c *cobra.Command, width int) string {
 	width = limitHelpWidth(width)
 
@@ -205,13 +202,16 @@ func helpText(c *cobra.Command, width int) string {
 	block("Usage:", usage)
 	block("Commands:", commandList(c, ""))
 	block("Examples:", c.Example)
-	block("Flags:", reflow(describeFlags(flagsIn(c, operationFlags)...), width))
+
+	for _, group := range operationFlagGroups {
+		block(string(group)+":", reflow(describeFlags(flagsIn(c, group)...), width))
+	}
+
 	block("Shared flags (see ebb help flags):", reflow(nameSharedFlags(c), width))
 	block("Help topics (ebb help TOPIC):", commandList(c, groupTopics))
+	block("Exit status:", reflow(exits, width))
 
-	codes := lists.Map(exitCodeColumn.FindAllString(exits, -1), strings.TrimSpace)
-
-	return text + "\n" + reflow("Exit status: "+strings.Join(codes, ", ")+" (see ebb help exit-codes)", width) + "\n"
+	return text
 }
 
 // flagsIn returns the flags of c in the group: the common flags, and then the others by name.
@@ -240,7 +240,7 @@ func describeFlags(flags ...*pflag.Flag) string {
 		set.AddFlag(f)
 	}
 
-	return set.FlagUsages()
+	return strings.ReplaceAll(set.FlagUsages(), " (default [])", "") // pflag prints it for a list of unsigned numbers
 }
 
 // nameSharedFlags returns one line for each group of shared flags that c has.

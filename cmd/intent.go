@@ -30,12 +30,13 @@ func (f *intentFlags) register(c *cobra.Command) {
 		flags.BoolVar(&f.wait, "wait", false, "wait until the stores are Tombstone")
 		flags.BoolVar(&f.prune, "prune", false, "wait, then delete the stores' services and data")
 		flags.BoolVar(&f.intent.EvictLeader, "evict-leader", false, "also evict the stores' leaders immediately")
-		flags.StringSliceVar(&f.to, "to", nil, "prefer `NODES` as target stores (implies --wait)")
+		flags.StringSliceVar(&f.to, "to", nil, "prefer these `NODES` as target stores (implies --wait)")
 	}
 
 	if traits.TearsDown {
 		flags.BoolVar(&f.intent.KeepData, "keep-data", false, "move the store's files aside instead of deleting them")
-		flags.StringVar(&f.cleanup, "cleanup", f.cleanup, "`WHEN` to delete the files: now, later (if not possible now) or never")
+		flags.StringVar(&f.cleanup, "cleanup", f.cleanup,
+			"cleanup `MODE`: delete the files now, later (if a host cannot be cleaned now) or never")
 		completeValues(c, "cleanup", "now", "later", "never")
 	}
 

@@ -128,13 +128,14 @@ const (
 func init() { cobra.EnableCommandSorting = false }
 
 // isInChangeGroup reports whether c, or its parent, is in a group of commands that change a cluster. It is false for
-// a command that only starts another program.
+// a command that only starts another program, and for watch, which should end with the reader of its output.
 func isInChangeGroup(c *cobra.Command) bool {
 	if c.GroupID == "" && c.HasParent() {
 		c = c.Parent()
 	}
 
-	return slices.Contains([]string{groupRemove, groupControl, groupRecover}, c.GroupID) && !c.DisableFlagParsing
+	return slices.Contains([]string{groupRemove, groupControl, groupRecover}, c.GroupID) &&
+		!c.DisableFlagParsing && c.Name() != "watch"
 }
 
 // NewCommandTree returns the root command with all commands and help topics, for generating documentation.
@@ -151,12 +152,17 @@ func newRoot(env *Env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "ebb",
 		Short: "Scale in TiKV and TiFlash stores of a TiDB cluster",
-		Long:  "ebb safely scales in the TiKV and TiFlash stores of a TiDB cluster." + exitStatus(ExitDone, ExitUsage),
+		Long: `ebb safely scales in the TiKV and TiFlash stores of a TiDB cluster. It also
+explains failures, removes or rebuilds failed stores, and removes orphan peers.
+CLUSTER is the name of a tiup cluster, or a topology file.` + exitStatus(ExitDone, ExitUsage),
 		Example: `  # Start a local test cluster
   ebb playground --background
 
-  # Show the nodes of the tiup cluster "prod"
-  ebb display prod
+  # Check which stores of the tiup cluster "prod" can be scaled in
+  ebb check prod
+
+  # Find out why a store is down, or why a scale-in is stuck
+  ebb diagnose prod
 
   # Preview the scale-in of a store
   ebb scale-in prod -N 10.0.1.7:20160 --dry-run`,
@@ -204,6 +210,7 @@ func newRoot(env *Env) *cobra.Command {
 
 	addGroup(root, groupRemove, "Remove stores:",
 		newScaleInCommand(env),
+		newWatchCommand(env),
 		newCancelOfflineCommand(env),
 		newPruneCommand(env),
 		newForceRemoveCommand(env),
@@ -212,7 +219,6 @@ func newRoot(env *Env) *cobra.Command {
 
 	addGroup(root, groupInspect, "Inspect:",
 		newDisplayCommand(env),
-		newWatchCommand(env),
 		newAuditCommand(env),
 		newCheckCommand(env),
 		newDiagnoseCommand(env),

@@ -42,7 +42,7 @@ type orphansDocument struct {
 func registerOrphansFlags(env *Env, c *cobra.Command) *orphansOptions {
 	o := &orphansOptions{changeOptions: changeOptions{keepsTopology: true, skipsInitialRead: true}, env: env}
 	o.registerCluster(c)
-	c.Flags().UintSliceVar(&o.stores, "store", nil, "include only the peers on these store `ID`s")
+	c.Flags().UintSliceVar(&o.stores, "store", nil, "include only the peers on the stores with these `IDS`")
 	c.Args = clusterArg
 
 	return o

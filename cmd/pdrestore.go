@@ -65,7 +65,7 @@ To resume an interrupted restore, run the same command again.` +
 	c.Flags().StringVar(&opts.until, "until", "",
 		"restore the state as of `TIME`: RFC 3339, \"2026-12-21 14:05:00\" (local), \"10m ago\" or latest")
 	c.Flags().IntVar(&opts.portOffset, "port-offset", recovery.DefaultPortOffset,
-		"start the new PD members on temporary ports, `N` above their configured ports")
+		"start the new PD members on temporary ports: their configured ports plus `N`")
 
 	return c
 }

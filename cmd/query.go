@@ -126,7 +126,7 @@ func (q *queryOptions) command(env *Env, printResult printFunc, c *cobra.Command
 	q.registerCluster(c)
 	q.outputOptions.register(c)
 	c.Flags().StringArrayVar(&q.args, "arg", nil,
-		"pass `NAME VALUE` to the jq program as the string variable $NAME (repeatable)")
+		"each `NAME VALUE` pair defines the string variable $NAME in the jq program (repeatable)")
 
 	c.Args = clusterAndID
 	c.PreRunE = nil // run compiles the jq program itself, with --arg

@@ -77,6 +77,11 @@ is safe; to resume, run the same command again. See also ebb help unattended
 	registerRisks(c, &opts.risks)
 	registerSSHFlags(c, &opts.SSH)
 
+	setFlagGroup(c.Flags(), migrationFlags, "one-by-one", "speed", "to", "evict-leader")
+	setFlagGroup(c.Flags(), teardownFlags, teardownFlagNames...)
+	setFlagGroup(c.Flags(), approvalFlags, "yes", "digest", "accept-risk", "override", "reason")
+	setFlagGroup(c.Flags(), waitingFlags, "timeout", "interval", "notify")
+
 	return c
 }
 

@@ -27,19 +27,19 @@ type selection struct {
 func (s *selection) register(c *cobra.Command) {
 	s.registerCluster(c)
 	c.Flags().StringSliceVarP(&s.nodes, "node", "N", nil,
-		"select each `NODE` by host:port, store ID or host (comma-separated)")
+		"a `NODE` is a host:port, a store ID or a host; separate several with commas")
 }
 
 // registerCluster adds the cluster flags. Commands without -N call it instead of register.
 func (s *clusterOptions) registerCluster(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVarP(&s.TopologyPath, "topology", "t", "",
-		"tiup topology `FILE` (topology.yaml or meta.yaml)")
+		"read the topology from `FILE` (tiup's topology.yaml or meta.yaml)")
 
-	f.StringSliceVarP(&s.PDEndpoints, "pd", "u", nil, "PD `URL`s (default: from the topology)")
-	f.StringVar(&s.TLS.CACert, "cacert", "", "CA certificate `FILE` for PD")
-	f.StringVar(&s.TLS.Cert, "cert", "", "client certificate `FILE` for PD")
-	f.StringVar(&s.TLS.Key, "key", "", "client key `FILE` for PD")
+	f.StringSliceVarP(&s.PDEndpoints, "pd", "u", nil, "connect to PD at these `URLS` (default: from the topology)")
+	f.StringVar(&s.TLS.CACert, "cacert", "", "verify PD with the CA certificate in `FILE`")
+	f.StringVar(&s.TLS.Cert, "cert", "", "connect to PD with the certificate in `FILE`")
+	f.StringVar(&s.TLS.Key, "key", "", "connect to PD with the private key in `FILE`")
 	f.DurationVar(&s.PDTimeout, "pd-timeout", session.DefaultPDTimeout, "time out each PD request after `DURATION`")
 	f.BoolVar(&s.UseProxy, "pd-proxy", false, "connect to PD through HTTP_PROXY or HTTPS_PROXY")
 

@@ -35,12 +35,12 @@ func registerSSHFlags(c *cobra.Command, s *session.SSHOptions) {
 	s.MayPrompt = true
 
 	f := c.Flags()
-	f.Var((*sshTypeFlag)(&s.Type), "ssh", "SSH `TYPE`: builtin, system or none (default: the topology's ssh_type)")
+	f.Var((*sshTypeFlag)(&s.Type), "ssh", "use this `TYPE` of SSH client: builtin, system or none (default: the topology's ssh_type)")
 	completeValues(c, "ssh", "builtin", "system", "none")
 	f.StringVar(&s.User, "ssh-user", "", "log in as `USER` (default: the topology's user)")
-	f.StringSliceVarP(&s.IdentityFiles, "identity-file", "i", nil, "private key `FILE`s")
+	f.StringSliceVarP(&s.IdentityFiles, "identity-file", "i", nil, "log in with the private key in `FILE` (repeatable)")
 	f.StringSliceVar(
-		&s.KnownHostsFiles, "known-hosts", nil, "known_hosts `FILE`s (default: from ssh_config)")
+		&s.KnownHostsFiles, "known-hosts", nil, "read host keys from `FILE` (repeatable; default: from ssh_config)")
 	f.DurationVar(&s.ConnectTimeout, "ssh-timeout", 10*time.Second, "time out each connection attempt after `DURATION`")
 
 	setFlagGroup(f, sshFlags, "ssh", "ssh-user", "identity-file", "known-hosts", "ssh-timeout")

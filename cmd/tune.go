@@ -158,7 +158,8 @@ func (o *tuneOptions) showLimits(ctx context.Context, env *Env, args []string) e
 var speeds = map[string]job.Speed{"default": job.DefaultSpeed, "auto": job.AutoSpeed, "max": job.MaxSpeed}
 
 func registerSpeed(c *cobra.Command, value *string) {
-	c.Flags().StringVar(value, "speed", "", "`SPEED`: default, auto or max (slows SQL)")
+	c.Flags().StringVar(value, "speed", "",
+		"migrate at this `SPEED`: default (PD's limits), auto (faster while write latency stays normal) or max (slows SQL)")
 	completeValues(c, "speed", slices.Sorted(maps.Keys(speeds))...)
 }
 

@@ -123,8 +123,8 @@ and "run" with a command that changes PD.`,
 
 	f := root.PersistentFlags()
 	f.StringVar(&k.kubeconfig, "kubeconfig", "", "kubeconfig `FILE` (default: $KUBECONFIG, then ~/.kube/config)")
-	f.StringVar(&k.context, "context", "", "kubeconfig `CONTEXT` to use")
-	f.StringVarP(&k.namespace, "namespace", "n", "", "`NAMESPACE` (default: the context's namespace)")
+	f.StringVar(&k.context, "context", "", "use this `CONTEXT` of the kubeconfig")
+	f.StringVarP(&k.namespace, "namespace", "n", "", "use this `NAMESPACE` (default: the context's namespace)")
 	f.StringVar(&k.pd, "pd", "", "connect to PD at this `URL` instead of through Kubernetes")
 	f.StringVar(&k.s3, "s3", "",
 		"S3 endpoint `URL`, if the Backup's endpoint is reachable only inside Kubernetes")
