@@ -40,7 +40,7 @@ var testedElsewhere = map[string]string{
 	"ebb pd defrag":    "TestPDDefragRecoversFullDatabase in playground/e2e",
 	"bin/pd-server":    "nothing: PD's own way, for one surviving data directory",
 	"pd-recover":       "nothing: as above",
-	"ebb force-remove": "example_dead_host in playground/e2e",
+	"ebb force-remove": "forceremove_dead_host in playground/e2e",
 	"cluster ":         "nothing: tiup's own commands",
 }
 
