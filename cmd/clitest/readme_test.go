@@ -33,6 +33,7 @@ var testedElsewhere = map[string]string{
 	"sudo rpm":         "make dist-test checks the package",
 	"go install":       ".ci/package",
 	"cd /tmp/play":     "the shell",
+	"export PATH":      "the shell",
 	"ebb playground":   "example_quick_start in playground/e2e",
 	"pd-ctl":           "example_rate in playground/e2e",
 	"mirror":           "make dist-test checks the archive",
