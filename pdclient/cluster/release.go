@@ -46,9 +46,9 @@ func (r Release) Reached(major, minor int) Ternary {
 	return No
 }
 
-// HasLimitTTL reports whether a store limit can expire. Since 26.3, PD ignores the TTL and keeps the limit.
-// The result is false for a release that may be as new as that.
-func (r Release) HasLimitTTL() bool { return r.Reached(26, 3) == No }
+// HasLimitTTL reports whether a store limit can expire. PD 26.3 ignores the TTL and keeps the limit, and the master
+// branch rejects it. The result is therefore false for every release after 8.5, and for an unknown one.
+func (r Release) HasLimitTTL() bool { return r.Known() && !r.AtLeast(8, 6) }
 
 // ReportsNetwork reports whether this release of PD or TiKV has network slow scores: 8.5.5 and later,
 // except the 9.0 betas.

@@ -73,6 +73,17 @@ func TestParseRelease(t *testing.T) {
 	}
 }
 
+func TestHasLimitTTL(t *testing.T) {
+	for text, want := range map[string]bool{
+		"v6.1.7": true, "v7.6.0": true, "v8.5.99": true,
+		"v8.6.0-alpha": false, "v9.0.0-beta.2.pre": false, "v10.0.0": false, "v26.2.0": false, "v26.3.1": false, "None": false,
+	} {
+		if got := ParseRelease(text).HasLimitTTL(); got != want {
+			t.Errorf("%q: got %t, want %t", text, got, want)
+		}
+	}
+}
+
 // The keys are encoded by hand, following the codec of TiDB.
 func TestTableOfKey(t *testing.T) {
 	for text, want := range map[string]Table{

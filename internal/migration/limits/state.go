@@ -97,8 +97,8 @@ func (s *State) separateDeadProcesses(ctx context.Context, keys state.Keys, self
 
 // readInForce returns the entries of s.Written whose limits PD has. If PD's limits cannot be read, it relies on the entries.
 func (s *State) readInForce(ctx context.Context, pd PD, snap *cluster.Snapshot) (inForce []Written) {
-	// PD 26.3 has no temporary limits, but etcd can still have those of an earlier version. A PD of an unknown version may
-	// apply them, so they have to be lifted.
+	// PD 26.3 has no temporary limits, but etcd can still have those of an earlier version. A PD between 8.5 and 26.3, or
+	// of an unknown version, gets no new ones. It may still apply the old ones, so they have to be lifted.
 	if len(s.Written) == 0 || cluster.ParseRelease(snap.PDVersion).Reached(26, 3) == cluster.Yes {
 		return nil
 	}

@@ -76,7 +76,7 @@ func CheckSupported(snap *cluster.Snapshot) error {
 	case snap.Unread[cluster.FieldLimits] != nil:
 		return errors.New("could not read the store limits")
 	case !release.HasLimitTTL():
-		return errors.New("since 26.3, PD keeps a raised store limit until it is restored")
+		return errors.New("a raised store limit cannot expire in this PD version")
 	}
 
 	return nil
