@@ -90,7 +90,7 @@ var (
 	// and the time. PD 6.5.12 has a full-width comma and no space before the timeout.
 	operatorText = regexp.MustCompile(`^(?:status: (\w+), operator: )?(\S+) (?s:\{(.*?)\}) ` +
 		`\(kind:([^ ]*), region:(\d+)\((\d+), ?(\d+)\), createAt:(.*?), startAt:(.*?), currentStep:(\d+),` +
-		`.*? steps:\[(?s:(.*?))\][,\x{ff0c}] ?timeout:\[([^\]]*)\]\)` +
+		`(?: size:(\d+),)?.*? steps:\[(?s:(.*?))\][,\x{ff0c}] ?timeout:\[([^\]]*)\]\)` +
 		`(?:.*?(?: (finished|timeout))? \(finishAt:(.*?), duration:.*\))?`)
 	stepText     = regexp.MustCompile(`\d+:\{([^}]*)\}`)
 	recordStatus = map[string]string{"finished": "SUCCESS", "timeout": "TIMEOUT"}
@@ -106,7 +106,7 @@ func parseOperator(text string) (cluster.Operator, error) {
 
 	op := cluster.Operator{
 		Text:        text,
-		Status:      cmp.Or(m[1], recordStatus[m[13]]),
+		Status:      cmp.Or(m[1], recordStatus[m[14]]),
 		Desc:        m[2],
 		Brief:       m[3],
 		Kinds:       strings.Split(m[4], ","),
@@ -115,11 +115,12 @@ func parseOperator(text string) (cluster.Operator, error) {
 		CreatedAt:   parseGoTime(m[8]),
 		StartedAt:   parseGoTime(m[9]),
 		CurrentStep: int(parseDigits(m[10])),
-		FinishedAt:  parseGoTime(m[14]),
+		FinishedAt:  parseGoTime(m[15]),
 	}
 
-	op.Timeout, _ = time.ParseDuration(m[12])
-	for _, step := range stepText.FindAllStringSubmatch(m[11], -1) {
+	op.RegionSizeMiB = int64(parseDigits(m[11]))
+	op.Timeout, _ = time.ParseDuration(m[13])
+	for _, step := range stepText.FindAllStringSubmatch(m[12], -1) {
 		op.Steps = append(op.Steps, step[1])
 	}
 

@@ -175,7 +175,7 @@ func TestParseOperator(t *testing.T) {
 		Text: op.Text, Status: "SUCCESS", RegionID: 7, Desc: "replace-peer", Brief: "mv peer: store [4] to [5]",
 		Kinds: []string{"replica", "region"}, Epoch: cluster.RegionEpoch{Version: 10, ConfVer: 5},
 		CreatedAt: when, StartedAt: when, FinishedAt: when, Timeout: 17 * time.Minute,
-		CurrentStep: 1, Steps: []string{"add learner peer 8 on store 5", "promote 8, demote 6"},
+		RegionSizeMiB: 96, CurrentStep: 1, Steps: []string{"add learner peer 8 on store 5", "promote 8, demote 6"},
 	})
 
 	// PD 6.5.12 has a full-width comma before the timeout.

@@ -18,8 +18,9 @@ type UndoRecord struct {
 	// EvictLeader is set if the store was already in the evict-leader scheduler. Cancelling the scale-in
 	// then leaves it there.
 	EvictLeader bool `json:"evict_leader"`
-	// Regions is the initial Region count, from which progress is computed.
-	Regions int `json:"regions,omitempty"`
+	// Regions is the initial Region count, and MiB their size. Progress is computed from them.
+	Regions int   `json:"regions,omitempty"`
+	MiB     int64 `json:"region_size_mib,omitempty"`
 	// Since is the start time of the scale-in. Actor is the user@host that started it.
 	Since time.Time `json:"since"`
 	Actor string    `json:"actor"`

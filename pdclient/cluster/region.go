@@ -206,6 +206,8 @@ type Operator struct {
 	// "merge", ...
 	Kinds []string    `json:"kinds,omitempty"`
 	Epoch RegionEpoch `json:"epoch"`
+	// RegionSizeMiB is the size of the Region when PD created the operator.
+	RegionSizeMiB int64 `json:"region_size_mib,omitempty"`
 	// Status is RUNNING, SUCCESS, TIMEOUT, CANCEL, REPLACE or EXPIRED. It is "" in lists.
 	// In records it is SUCCESS, TIMEOUT, or "" for any other end.
 	Status      string        `json:"status,omitempty"`

@@ -450,6 +450,6 @@ func (c *collector) readSecondSample(ctx context.Context) {
 
 	c.Later = map[cluster.StoreID]movement.Sample{}
 	for _, s := range stores {
-		c.Later[s.ID] = movement.Sample{At: c.ReadAt.Add(after), Regions: s.RegionCount}
+		c.Later[s.ID] = movement.Sample{At: c.ReadAt.Add(after), Regions: s.RegionCount, MiB: s.RegionSizeMiB}
 	}
 }

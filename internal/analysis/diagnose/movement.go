@@ -55,26 +55,28 @@ func (ev *Evidence) buildTracks() (map[cluster.StoreID]movement.Track, movement.
 		}
 
 		if ev.Region != 0 {
-			sum.Regions = s.RegionCount
+			sum.Regions, sum.RegionSizeMiB = s.RegionCount, s.RegionSizeMiB
 		}
 
-		t := ev.buildTrack(s.ID, sum.Regions)
+		t := ev.buildTrack(s.ID, sum.Regions, sum.RegionSizeMiB)
 		if later, ok := ev.Later[s.ID]; ok {
-			t = t.With(later.At, max(sum.Regions+later.Regions-s.RegionCount, 0))
+			later.Regions = max(sum.Regions+later.Regions-s.RegionCount, 0)
+			later.MiB += sum.RegionSizeMiB - s.RegionSizeMiB
+			t = t.With(later)
 		}
 
 		tracks[s.ID] = t
 		m := t.Movement(s.ID, limits).WithOperators(ev.Running, ev.PDElected, ev.ReadAt)
-		moves = append(moves, m.WithPause(ev.Pauses[s.ID], limits, ev.Forecast.CountUnlimited(s.ID)))
+		moves = append(moves, m.WithPause(ev.Pauses[s.ID], ev.Forecast.CountUnlimited(s.ID)))
 	}
 
 	return tracks, movement.Combine(moves)
 }
 
-func (ev *Evidence) buildTrack(id cluster.StoreID, regions int) movement.Track {
+func (ev *Evidence) buildTrack(id cluster.StoreID, regions int, mib int64) movement.Track {
 	records := movement.Records{
 		ReadAt: ev.ReadAt, Running: ev.Running, Finished: ev.Records, TargetStores: ev.Forecast.TargetStores, Past: ev.Past[id],
 	}
 
-	return records.BuildTrack(id, regions)
+	return records.BuildTrack(id, regions, mib)
 }

@@ -19,7 +19,7 @@ func TestTrackUsesTargetStoresOfForecast(t *testing.T) {
 	for target, want := range map[id]movement.State{7: movement.NoProgress, 8: movement.Stalled} {
 		ev.Forecast = &placement.Forecast{TargetStores: []id{target}}
 
-		track := ev.buildTrack(4, 100)
+		track := ev.buildTrack(4, 100, 0)
 		if got := track.Movement(4, 0).State; got != want {
 			t.Errorf("target store %d: state = %s, want %s", target, got, want)
 		}

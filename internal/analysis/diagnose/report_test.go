@@ -24,7 +24,7 @@ func TestHeadline(t *testing.T) {
 		given("old records", `problem: store 5 has been stalled for 4 min: `, regionMovedAgo(5*minute), regionMovedAgo(4*minute)),
 		given("an operator that does not end", `problem: store 5 has been stalled for 4 min: `,
 			runningOperator(4*minute, toStore4)),
-		given("begun from here", `ok: the scale-in of store 5 has just started; at least 40s remaining$`, scaleInJustStarted),
+		given("begun from here", `ok: the scale-in of store 5 has just started$`, scaleInJustStarted),
 		given("moves from before that", `ok: the scale-in of store 5 has just started`, scaleInJustStarted, regionMovedAgo(3*minute)),
 		given("earlier readings", `problem: .* stalled for 2h00m: `, pastRegionCount(3*hour, 44), pastRegionCount(2*hour, 40)),
 		given("a reading from long ago", `ok: no Region has left store 5 for 3s; check again`, pastRegionCount(9*hour, 1000)),

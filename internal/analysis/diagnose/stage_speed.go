@@ -78,7 +78,7 @@ func (a *analyzer) isReplicaLimitBottleneck() bool {
 		return addsReplica(op) && a.operatorAge(op) >= movement.LongStep
 	})
 	areStoresSlow := 4*len(slow) >= a.schedule.ReplicaScheduleLimit // a few large Regions are always slow
-	isMeasured := a.movement.TimeLeft > 0 && !a.movement.IsMinimum
+	isMeasured := a.movement.TimeLeft > 0 && !a.movement.IsFromLimits
 
 	return !areStoresSlow && (!isMeasured || a.isBelowStoreLimits())
 }

@@ -81,8 +81,9 @@ type Movement struct {
 	// TimeLeft is the estimated remaining time, or 0 if unknown.
 	TimeLeft time.Duration `json:"time_left_ns"`
 
-	// IsMinimum is set if TimeLeft is a lower bound from the store limits, and does not follow from the measured rate.
-	IsMinimum bool `json:"time_left_is_minimum,omitempty"`
+	// IsFromLimits is set if TimeLeft follows from the store limits, and not from the measured rate. It is no lower
+	// bound, because the limits can be raised.
+	IsFromLimits bool `json:"-"`
 
 	// PauseReason describes who paused the scale-in and until when, if State is Paused.
 	PauseReason string `json:"pause_reason,omitempty"`
@@ -118,12 +119,11 @@ func (m Movement) WithOperators(running []cluster.Operator, elected, now time.Ti
 	return m
 }
 
-// WithPause returns the movement during a pause, or m if reason is "". work is the least time that the remaining
-// Regions need, and unlimited is the number of those to which no store limit applies.
-func (m Movement) WithPause(reason string, work time.Duration, unlimited int) Movement {
+// WithPause returns the movement during a pause, or m if reason is "". unlimited is the number of remaining
+// Regions to which no store limit applies.
+func (m Movement) WithPause(reason string, unlimited int) Movement {
 	if reason != "" && m.State != Drained {
 		m = Movement{State: Paused, Stores: m.Stores, PauseReason: reason, Unlimited: unlimited}
-		m.TimeLeft, m.IsMinimum = work.Round(time.Second), work > 0
 	}
 
 	return m
@@ -145,7 +145,7 @@ func Combine(moves []Movement) (all Movement) {
 				all.Idle = min(all.Idle, m.Idle)
 
 				if m.TimeLeft > all.TimeLeft {
-					all.TimeLeft, all.IsMinimum = m.TimeLeft, m.IsMinimum
+					all.TimeLeft, all.IsFromLimits = m.TimeLeft, m.IsFromLimits
 				}
 			}
 		}
@@ -202,12 +202,8 @@ func (m Movement) String() string {
 	return text
 }
 
-// DescribeTimeLeft formats TimeLeft: "about 7 min remaining", or "at least 7 min remaining".
+// DescribeTimeLeft formats TimeLeft: "about 7 min remaining".
 func (m Movement) DescribeTimeLeft() string {
-	if m.IsMinimum {
-		return humanize.FormatMinimum(m.TimeLeft) + " remaining"
-	}
-
 	return humanize.FormatEstimate(m.TimeLeft) + " remaining"
 }
 

@@ -36,7 +36,7 @@ func TestReplacedRecordsAreNoStall(t *testing.T) {
 			r.TargetStores = []cluster.StoreID{7}
 			r.Past = History{StartedAt: began, Counts: append([]Sample{{At: began, Regions: 200}}, test.samples...)}
 
-			track := r.BuildTrack(4, 100)
+			track := r.BuildTrack(4, 100, 0)
 			if got := track.Movement(4, 0).State; got != test.want {
 				t.Errorf("state = %s, want %s", got, test.want)
 			}
@@ -51,7 +51,7 @@ func TestCancelledScaleInIsNoStall(t *testing.T) {
 		r := &Records{ReadAt: now}
 		r.Past = History{Counts: []Sample{{At: now.Add(-4 * time.Minute), Regions: 20}}}
 
-		track := r.BuildTrack(4, regions)
+		track := r.BuildTrack(4, regions, 0)
 		if got := track.Movement(4, 0).State; got != want {
 			t.Errorf("from 20 to %d Regions: state = %s, want %s", regions, got, want)
 		}
@@ -65,7 +65,7 @@ func TestSamplesProveProgressWhileOperatorsRun(t *testing.T) {
 	r.Running = []cluster.Operator{{Desc: "replace-rule-offline-peer", Brief: "mv peer: store [4] to [7]", CreatedAt: now.Add(-2 * time.Minute)}}
 	r.Past = History{Counts: []Sample{{At: now.Add(-10 * time.Second), Regions: 29}}}
 
-	track := r.BuildTrack(4, 27)
+	track := r.BuildTrack(4, 27, 0)
 	if got := track.Movement(4, 0).State; got != Moving {
 		t.Errorf("state = %s, want %s", got, Moving)
 	}
@@ -100,20 +100,37 @@ func TestRateExcludesIdleTime(t *testing.T) {
 				})
 
 				for ; at.Before(r.ReadAt); at = at.Add(time.Second) {
-					polled = polled.With(at, 25+len(test.moves)-i)
+					polled = polled.With(Sample{At: at, Regions: 25 + len(test.moves) - i})
 				}
 			}
 
-			recorded := r.BuildTrack(4, 25)
+			recorded := r.BuildTrack(4, 25, 0)
 			if m := recorded.Movement(4, 0); m.State != Moving || PerMinute(m.PerSecond) != test.want {
 				t.Errorf("from records: got %q, want %s per minute", m, test.want)
 			}
 
 			// Polls cover only the last minute, so they cannot measure less than one Region per minute.
-			polled = polled.With(at, 25)
+			polled = polled.With(Sample{At: at, Regions: 25})
 			if m := polled.Movement(4, 0); test.want != "0.5" && PerMinute(m.PerSecond) != test.want {
 				t.Errorf("from polls: got %q, want %s per minute", m, test.want)
 			}
 		})
+	}
+}
+
+// Ten large Regions have left in 40 seconds. The remaining 51 are small, and need about as long.
+func TestRecordsHaveRegionSizes(t *testing.T) {
+	r := &Records{ReadAt: noon.Add(40 * time.Second)}
+
+	for i := range 10 {
+		r.Finished = append(r.Finished, cluster.Operator{
+			Desc: "replace-rule-offline-peer", Brief: "mv peer: store [4] to [7]", Status: "SUCCESS", RegionSizeMiB: 96,
+			CreatedAt: noon, FinishedAt: noon.Add(time.Duration(i+1) * 4 * time.Second),
+		})
+	}
+
+	track := r.BuildTrack(4, 51, 51*3)
+	if got := track.Movement(4, 0).TimeLeft; got != 40*time.Second {
+		t.Errorf("time left = %s, want 40s", got)
 	}
 }

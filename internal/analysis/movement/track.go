@@ -10,10 +10,18 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Sample is a sample of the number of Regions on a store.
+// Sample is a sample of the Regions on a store.
 type Sample struct {
 	At      time.Time `json:"at"`
 	Regions int       `json:"regions"`
+	// MiB is the size of the Regions, or 0 if it is unknown.
+	MiB int64 `json:"region_size_mib,omitempty"`
+}
+
+// Work returns the effort to migrate Regions with a total size of mib. Each Region adds a fixed amount, so that a
+// small one counts about a fifth of one with 96 MiB, as it does for PD's store limits.
+func Work(regions int, mib int64) float64 {
+	return float64(mib) + float64(regions)*cluster.SmallRegionMiB
 }
 
 // History is ebb's own history of a scale-in: its start time and earlier samples.
@@ -36,20 +44,20 @@ type Track struct {
 }
 
 // With returns the track with a sample added.
-func (t Track) With(at time.Time, regions int) Track {
-	at = at.Add(-t.ahead)
+func (t Track) With(s Sample) Track {
+	s.At = s.At.Add(-t.ahead)
 
-	if n := len(t.counts); n == 0 || regions < t.counts[n-1].Regions {
-		t = t.withoutIdleTime(Sample{at, regions})
-		t.since, t.moved = at, n > 0
+	if n := len(t.counts); n == 0 || s.Regions < t.counts[n-1].Regions {
+		t = t.withoutIdleTime(s)
+		t.since, t.moved = s.At, n > 0
 	}
 
 	from := max(len(t.counts)-1, 0)
-	for from > 0 && at.Sub(t.counts[from].At) < StallThreshold {
+	for from > 0 && s.At.Sub(t.counts[from].At) < StallThreshold {
 		from--
 	}
 
-	t.counts = append(slices.Clone(t.counts[from:]), Sample{at, regions})
+	t.counts = append(slices.Clone(t.counts[from:]), s)
 
 	return t
 }
@@ -83,18 +91,18 @@ func (t Track) withoutIdleTime(drop Sample) Track {
 // withSparseSample is like With for a sample that has no matching operator record. The track restarts if the
 // count dropped during a long gap, because the time of the drop is unknown. It also restarts if the count rose
 // by more than splits explain: the store was Up in between, and the earlier samples are of a cancelled scale-in.
-func (t Track) withSparseSample(at time.Time, regions int) Track {
+func (t Track) withSparseSample(s Sample) Track {
 	if n := len(t.counts); n > 0 {
 		last := t.counts[n-1]
-		hasDropped := regions < last.Regions && at.Sub(last.At) > StallThreshold
-		wasRefilled := regions > last.Regions+max(last.Regions/10, 1)
+		hasDropped := s.Regions < last.Regions && s.At.Sub(last.At) > StallThreshold
+		wasRefilled := s.Regions > last.Regions+max(last.Regions/10, 1)
 
 		if hasDropped || wasRefilled {
 			t = Track{late: true}
 		}
 	}
 
-	return t.With(at, regions)
+	return t.With(s)
 }
 
 // Shift returns a track that accepts samples from a clock that is ahead by the given duration.
@@ -125,7 +133,7 @@ func (t *Track) isPaused() bool {
 
 // Movement returns the progress of store id. limits is the minimum remaining time under the store limits.
 // It bounds the estimate, because most Regions may leave quickly while the last ones queue for one target
-// store.
+// store. There is no estimate before a Region has left, because ebb may be about to raise the limits.
 func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	m := Movement{State: Started, Stores: []cluster.StoreID{id}}
 	if len(t.counts) == 0 {
@@ -150,7 +158,7 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 		m.State = NoProgress
 	}
 
-	if m.State != Started && m.State != Moving {
+	if m.State != Moving {
 		return m
 	}
 
@@ -163,14 +171,32 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 		m.PerSecond = float64(gone) / span.Seconds()
 
 		if limits == 0 || span >= rateWarmup {
-			m.TimeLeft = span / time.Duration(gone) * time.Duration(last.Regions)
+			m.TimeLeft = extrapolate(first, last, limits)
 		}
 	}
 
-	m.IsMinimum = limits > m.TimeLeft*5/4 // a migration that runs at its limit is measured slightly above or below it
+	m.IsFromLimits = limits > m.TimeLeft*5/4 // a migration that runs at its limit is measured slightly above or below it
 	m.TimeLeft = max(m.TimeLeft, limits).Round(time.Second)
 
 	return m
+}
+
+// extrapolate returns the time that the Regions of last need at the pace since first, which has more Regions.
+func extrapolate(first, last Sample, limits time.Duration) time.Duration {
+	span := last.At.Sub(first.At)
+	gone, goneMiB := first.Regions-last.Regions, first.MiB-last.MiB
+
+	byCount := span / time.Duration(gone) * time.Duration(last.Regions)
+	if goneMiB < int64(gone) || last.MiB < int64(last.Regions) { // a Region whose size is known has at least 1 MiB
+		return byCount
+	}
+
+	byWork := time.Duration(float64(span) * Work(last.Regions, last.MiB) / Work(gone, goneMiB))
+	if byCount <= limits*5/4 { // the limits set the pace, and they charge the same for all large Regions
+		return min(byCount, byWork)
+	}
+
+	return byWork
 }
 
 // Records are what PD and ebb have recorded about the migration off one store.
@@ -184,13 +210,14 @@ type Records struct {
 	Past         History
 }
 
-// BuildTrack reconstructs the track of a store from its current Region count. PD's operator records cover
+// BuildTrack reconstructs the track of a store from its current Regions. PD's operator records cover
 // the last ten minutes, and ebb's own samples the time before.
-func (r *Records) BuildTrack(id cluster.StoreID, regions int) Track {
+func (r *Records) BuildTrack(id cluster.StoreID, regions int, mib int64) Track {
 	past := r.Past
 	first := r.ReadAt
+	now := Sample{At: r.ReadAt, Regions: regions, MiB: mib}
 
-	var moves []time.Time
+	var moves []cluster.Operator
 
 	for _, op := range slices.Concat(r.Finished, r.Running) {
 		if op.CreatedAt.IsZero() || !op.RemovesPeerFrom(id) ||
@@ -206,15 +233,15 @@ func (r *Records) BuildTrack(id cluster.StoreID, regions int) Track {
 		}
 
 		if op.Status == "SUCCESS" {
-			moves = append(moves, op.FinishedAt)
+			moves = append(moves, op)
 		}
 	}
 
-	moves = slices.DeleteFunc(moves, first.After)
-	slices.SortFunc(moves, time.Time.Compare)
+	moves = slices.DeleteFunc(moves, func(op cluster.Operator) bool { return op.FinishedAt.Before(first) })
+	slices.SortFunc(moves, func(a, b cluster.Operator) int { return a.FinishedAt.Compare(b.FinishedAt) })
 
 	if r.hasHiddenMoves(id, moves) {
-		return r.buildTrackFromSamples(past, regions, moves)
+		return r.buildTrackFromSamples(past, now, moves)
 	}
 
 	seen := first.Before(r.ReadAt)
@@ -222,20 +249,26 @@ func (r *Records) BuildTrack(id cluster.StoreID, regions int) Track {
 
 	for _, c := range past.Counts {
 		if c.At.Before(first) {
-			t = t.withSparseSample(c.At, c.Regions)
+			t = t.withSparseSample(c)
 		}
 	}
 
+	before := Sample{At: first, Regions: regions + len(moves), MiB: mib}
+	for _, op := range moves {
+		before.MiB += op.RegionSizeMiB
+	}
+
 	if seen {
-		t = t.withSparseSample(first, regions+len(moves))
+		t = t.withSparseSample(before)
 	}
 
-	for i, at := range moves {
-		before := regions + len(moves) - i // the records prove that no Region left in between
-		t = t.With(at, before).With(at, before-1)
+	for _, op := range moves {
+		before.At = op.FinishedAt // the records prove that no Region left in between
+		after := Sample{At: op.FinishedAt, Regions: before.Regions - 1, MiB: before.MiB - op.RegionSizeMiB}
+		t, before = t.With(before).With(after), after
 	}
 
-	t = t.withSparseSample(r.ReadAt, regions)
+	t = t.withSparseSample(now)
 
 	recorded := t.since
 
@@ -256,31 +289,31 @@ func (r *Records) BuildTrack(id cluster.StoreID, regions int) Track {
 // hasHiddenMoves reports whether PD's records may lack most of the recent moves off a store. PD keeps one
 // record for each Region, and it often transfers the leader of a Region to a new store as soon as the peer has
 // arrived there.
-func (r *Records) hasHiddenMoves(id cluster.StoreID, moves []time.Time) bool {
-	isRecent := func(at time.Time) bool { return r.ReadAt.Sub(at) < StallThreshold }
+func (r *Records) hasHiddenMoves(id cluster.StoreID, moves []cluster.Operator) bool {
+	isRecent := func(op cluster.Operator) bool { return r.ReadAt.Sub(op.FinishedAt) < StallThreshold }
 
 	transfers := lists.Where(r.Finished, func(op cluster.Operator) bool {
 		var from, to cluster.StoreID
 
 		_, err := fmt.Sscanf(op.Brief, "transfer leader: store %d to %d", &from, &to)
 
-		return err == nil && isRecent(op.FinishedAt) && from != id && slices.Contains(r.TargetStores, to)
+		return err == nil && isRecent(op) && from != id && slices.Contains(r.TargetStores, to)
 	})
 
 	return len(transfers) > len(lists.Where(moves, isRecent))
 }
 
 // buildTrackFromSamples is BuildTrack for incomplete records. These prove progress, but neither a rate nor a stall.
-func (r *Records) buildTrackFromSamples(past History, regions int, moves []time.Time) Track {
+func (r *Records) buildTrackFromSamples(past History, now Sample, moves []cluster.Operator) Track {
 	t := Track{late: past.StartedAt.IsZero()}
 	for _, c := range past.Counts {
-		t = t.withSparseSample(c.At, c.Regions)
+		t = t.withSparseSample(c)
 	}
 
-	t = t.withSparseSample(r.ReadAt, regions)
+	t = t.withSparseSample(now)
 
-	if n := len(moves); n > 0 && !t.moved && r.ReadAt.Sub(moves[n-1]) < MinPause {
-		t.since, t.moved = moves[n-1], true
+	if n := len(moves); n > 0 && !t.moved && r.ReadAt.Sub(moves[n-1].FinishedAt) < MinPause {
+		t.since, t.moved = moves[n-1].FinishedAt, true
 	}
 
 	return t

@@ -24,10 +24,10 @@ func TestRateEndsWithTheMigration(t *testing.T) {
 
 			for regions := 200; regions >= 100; regions-- {
 				at = at.Add(test.pace)
-				track = track.With(at, regions)
+				track = track.With(Sample{At: at, Regions: regions})
 			}
 
-			track = track.With(at.Add(test.pause), 100)
+			track = track.With(Sample{At: at.Add(test.pause), Regions: 100})
 
 			m := track.Movement(1, 0)
 			if moves := test.want == ""; (m.State == Moving) != moves || (m.PerSecond > 0) != moves ||
@@ -50,8 +50,9 @@ func TestStallThresholdFollowsStoreLimits(t *testing.T) {
 		"one in two minutes":           {30, time.Hour, NoProgress},
 		"empty, and not yet Tombstone": {0, 0, Stalled},
 	} {
-		track := Track{}.With(noon, c.regions+1).With(noon.Add(time.Second), c.regions).With(noon.Add(2*time.Minute),
-			c.regions)
+		track := Track{}.With(Sample{At: noon, Regions: c.regions + 1}).
+			With(Sample{At: noon.Add(time.Second), Regions: c.regions}).
+			With(Sample{At: noon.Add(2 * time.Minute), Regions: c.regions})
 
 		if m := track.Movement(5, c.limits); m.State != c.want {
 			t.Errorf("%s: %+v", name, m)

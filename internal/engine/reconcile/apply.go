@@ -285,6 +285,7 @@ func (p *Pass) writeUndoRecord(ctx context.Context, s *change.PlannedStore) erro
 		Limit:       s.Limit,
 		EvictLeader: s.EvictLeader,
 		Regions:     s.Regions,
+		MiB:         s.RegionSizeMiB,
 		Actor:       p.shared.env.Actor,
 		Reason:      p.ledger.reason(),
 		Since:       p.Session.Now().UTC().Truncate(time.Second),

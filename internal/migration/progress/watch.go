@@ -91,8 +91,10 @@ type StoreWatch struct {
 	RegionSizeMiB int64 `json:"region_size_mib"`
 	// InitialRegions is the Region count at the start of the scale-in or, if that is unknown, of the
 	// watch.
-	InitialRegions int               `json:"initial_regions"`
-	Movement       movement.Movement `json:"movement"`
+	InitialRegions int `json:"initial_regions"`
+	// InitialMiB is the size of those Regions, or 0 if it is unknown.
+	InitialMiB int64             `json:"initial_region_size_mib,omitempty"`
+	Movement   movement.Movement `json:"movement"`
 	// Blocked is the number of Regions that cannot leave without intervention, or nil if unknown.
 	Blocked *int `json:"blocked_regions,omitempty"`
 
@@ -104,9 +106,9 @@ type StoreWatch struct {
 	Remaining cluster.EarlyTombstone `json:"-"`
 
 	track movement.Track
-	// perRegion is the minimum time per Region that the store limits allow, according to report.
-	perRegion time.Duration
-	report    *diagnose.Report
+	// reportedWork is the result of limitedWork when report was new.
+	reportedWork float64
+	report       *diagnose.Report
 	// unlimited and limited are the numbers of Regions that store limits ignore and count, according to report.
 	unlimited, limited int
 	// seen is set after the first update.
@@ -161,8 +163,7 @@ func (w *Watch) DiscardEstimates() {
 }
 
 func (s *StoreWatch) discardEstimates() {
-	s.Movement.PerSecond = 0
-	s.Movement.TimeLeft, s.Movement.IsMinimum = 0, false
+	s.Movement.PerSecond, s.Movement.TimeLeft = 0, 0
 }
 
 // Headline summarizes the migration in one line, including the cause of a stall.
@@ -292,7 +293,9 @@ func (s *StoreWatch) finish(ctx context.Context, pd change.PDClient, snap *clust
 // measure updates the migration rate. The first call seeds the history from the diagnosis.
 func (s *StoreWatch) measure(r *diagnose.Report, pauseReason string, now time.Time, first bool) {
 	if first {
-		s.InitialRegions = max(s.InitialRegions, s.Regions)
+		if s.InitialRegions <= s.Regions {
+			s.InitialRegions, s.InitialMiB = s.Regions, s.RegionSizeMiB
+		}
 
 		if r != nil {
 			s.track = r.Tracks[s.ID].Shift(now.Sub(r.ReadAt))
@@ -301,9 +304,9 @@ func (s *StoreWatch) measure(r *diagnose.Report, pauseReason string, now time.Ti
 
 	if r != s.report && r.Forecast != nil {
 		s.report, s.Blocked = r, new(r.Forecast.CountBlocked(s.ID))
-		s.perRegion = r.Forecast.MinDuration / time.Duration(max(s.Regions, 1))
 		s.unlimited = r.Forecast.CountUnlimited(s.ID)
 		s.limited = max(s.Regions-s.unlimited, 0)
+		s.reportedWork = s.limitedWork()
 		s.MayDropPeers = s.MayDropPeers || r.Forecast.DroppedPeers > 0
 	}
 
@@ -313,9 +316,18 @@ func (s *StoreWatch) measure(r *diagnose.Report, pauseReason string, now time.Ti
 
 	s.unlimited = min(s.unlimited, max(s.Regions-s.limited, 0)) // these Regions leave first
 
-	work := s.perRegion * time.Duration(s.Regions)
-	s.track = s.track.With(now, s.Regions)
-	s.Movement = s.track.Movement(s.ID, work).WithPause(pauseReason, work, s.unlimited)
+	var least time.Duration
+	if s.reportedWork > 0 {
+		least = time.Duration(float64(s.report.Forecast.MinDuration) * s.limitedWork() / s.reportedWork)
+	}
+
+	s.track = s.track.With(movement.Sample{At: now, Regions: s.Regions, MiB: s.RegionSizeMiB})
+	s.Movement = s.track.Movement(s.ID, least).WithPause(pauseReason, s.unlimited)
+}
+
+// limitedWork returns the work that is left for the Regions that store limits count.
+func (s *StoreWatch) limitedWork() float64 {
+	return movement.Work(s.Regions-s.unlimited, max(s.RegionSizeMiB-int64(s.unlimited)*cluster.EmptyRegionMiB, 0))
 }
 
 // describeTransition returns the event type and text for a state change since the previous update. kind is

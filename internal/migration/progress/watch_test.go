@@ -2,6 +2,8 @@ package progress
 
 import (
 	"context"
+	"math"
+	"slices"
 	"testing"
 	"time"
 
@@ -83,7 +85,7 @@ func TestWatchEstimatesTimeLeft(t *testing.T) {
 		state          movement.State
 	}{
 		{"nothing to go by", 0, 1, 0, 0, movement.Started},
-		{"the limits", 10, 1, limits, limits, movement.Started},
+		{"the limits may be raised yet", 10, 1, limits, 0, movement.Started},
 		{"too early to measure", 10, 3, limits, limits * 280 / 300, movement.Moving},
 		{"slower than the limits", 1, 7, limits, 2940 * time.Second, movement.Moving},
 		{"the rest waits for one store", 30, 5, limits, limits * 180 / 300, movement.Moving},
@@ -105,5 +107,81 @@ func TestWatchEstimatesTimeLeft(t *testing.T) {
 		if m := w.Stores[0].Movement; m.TimeLeft != tt.left || m.State != tt.state {
 			t.Errorf("%s: %+v, want %s, %s", tt.name, m, tt.left, tt.state)
 		}
+	}
+}
+
+// Regions leave in the given order. The store is polled after each, and diagnosed once a minute.
+func TestWatchFollowsRegionSizes(t *testing.T) {
+	sized := func(count int, mib int64) []int64 { return slices.Repeat([]int64{mib}, count) }
+	large, medium, small, empty := sized(54, 96), sized(54, 30), sized(51, 3), sized(51, 1)
+
+	atLimit := func(mib int64) time.Duration { // 15 Regions per minute
+		switch {
+		case mib <= cluster.EmptyRegionMiB:
+			return 0
+		case mib <= cluster.SmallRegionMiB:
+			return 800 * time.Millisecond
+		}
+
+		return 4 * time.Second
+	}
+	atDiskSpeed := func(mib int64) time.Duration { return time.Second + time.Duration(mib)*40*time.Millisecond }
+	noLimit := func(int64) time.Duration { return 0 }
+
+	total := func(sizes []int64, each func(int64) time.Duration) (mib int64, d time.Duration) {
+		for _, size := range sizes {
+			mib, d = mib+size, d+each(size)
+		}
+
+		return mib, d
+	}
+
+	for _, tt := range []struct {
+		name         string
+		first, then  []int64
+		takes, limit func(mib int64) time.Duration
+	}{
+		{"large before small", large, small, atLimit, atLimit},
+		{"small before large", small, large, atLimit, atLimit},
+		{"medium before large", medium, large, atLimit, atLimit},
+		{"large before empty", large, empty, atLimit, atLimit},
+		{"large before small, without a limit", large, small, atDiskSpeed, noLimit},
+		{"small before large, without a limit", small, large, atDiskSpeed, noLimit},
+	} {
+		w := Watch{Stores: []StoreWatch{{ID: 4, Phase: PhaseLeaving}}}
+		sizes := slices.Concat(tt.first, tt.then)
+		allMiB, allTime := total(sizes, tt.takes)
+
+		var diagnosed time.Time
+
+		for gone := range len(tt.first) + 1 {
+			mib, left := total(sizes[gone:], tt.takes)
+			now := time.Unix(0, 0).Add(allTime - left)
+
+			if now.Sub(diagnosed) >= time.Minute {
+				_, least := total(sizes[gone:], tt.limit)
+				w.Report, diagnosed = &diagnose.Report{Forecast: &placement.Forecast{MinDuration: least}}, now
+			}
+
+			stores := []cluster.Store{{ID: 4, State: cluster.Offline, RegionCount: len(sizes) - gone, RegionSizeMiB: mib}}
+			w.Update(t.Context(), operatorsPD{}, &cluster.Snapshot{Stores: stores}, now)
+		}
+
+		mib, left := total(tt.then, tt.takes)
+
+		if got, want := MovedShare(&w.Stores[0]), 1-float64(mib)/float64(allMiB); math.Abs(got-want) > 0.001 {
+			t.Errorf("%s: share = %.3f, want %.3f", tt.name, got, want)
+		}
+
+		if got := w.Stores[0].Movement.TimeLeft; (got - left).Abs() > 45*time.Second {
+			t.Errorf("%s: time left = %s, want about %s", tt.name, got, left)
+		}
+	}
+}
+
+// After a restart, PD knows the Regions of a store before it knows their sizes.
+func TestShareWithoutSizes(t *testing.T) {
+	if got := MovedShare(&StoreWatch{InitialRegions: 100, InitialMiB: 9600, Regions: 75}); got != 0.25 {
+		t.Errorf("share = %v, want 0.25", got)
 	}
 }

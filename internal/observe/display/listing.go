@@ -103,7 +103,7 @@ type StoreInfo struct {
 
 // Progress is the progress of a store that is being scaled in.
 type Progress struct {
-	// Fraction is the share of Regions moved, from 0 to 1. It is null if the initial count is unknown or
+	// Fraction is the share of the data that has moved, from 0 to 1. It is null if the initial count is unknown or
 	// nothing has moved.
 	Fraction         *float64       `json:"fraction"`
 	RegionsPerSecond *float64       `json:"regions_per_second"`

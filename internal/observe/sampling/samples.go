@@ -33,6 +33,8 @@ type Sample struct {
 	Node    string          `json:"node,omitempty"`
 	Phase   string          `json:"phase"` // as in ebb watch
 	Stalled bool            `json:"stalled,omitempty"`
+	// MiB is the size of the Regions, or 0 if it is unknown.
+	MiB int64 `json:"region_size_mib,omitempty"`
 	// InitialRegions is the Region count when the store went Offline, or 0 if it is unknown.
 	InitialRegions int `json:"initial_regions,omitempty"`
 	// Causes are the causes of a stall that were found since the last sample.

@@ -62,6 +62,7 @@ func (s *Sampler) RecordEvent(e progress.Event) {
 
 	sample := Sample{
 		Measurement:    Measurement{Time: e.At, Regions: w.Regions, Latency: s.latency, Paused: w.Movement.State == movement.Paused},
+		MiB:            w.RegionSizeMiB,
 		InitialRegions: w.InitialRegions,
 		StoreID:        w.ID,
 		Address:        w.Address,
@@ -111,7 +112,7 @@ func History(
 		if undo, ok := begun[id]; ok {
 			past[id] = movement.History{
 				StartedAt: undo.Since,
-				Counts:    []movement.Sample{{At: undo.Since, Regions: undo.Regions}},
+				Counts:    []movement.Sample{{At: undo.Since, Regions: undo.Regions, MiB: undo.MiB}},
 			}
 		}
 	}
@@ -127,7 +128,7 @@ func History(
 			p.Counts = nil // what comes next is another scale-in
 
 		case at.After(p.StartedAt):
-			p.Counts = append(p.Counts, movement.Sample{At: at, Regions: s.Regions})
+			p.Counts = append(p.Counts, movement.Sample{At: at, Regions: s.Regions, MiB: s.MiB})
 		}
 
 		past[s.StoreID] = p
@@ -147,6 +148,7 @@ func SampleStores(env *session.Env, phase string, snap *cluster.Snapshot, ids []
 	for _, s := range snap.Stores {
 		sample := Sample{
 			Measurement: Measurement{Time: env.Now(), Regions: s.RegionCount},
+			MiB:         s.RegionSizeMiB,
 			StoreID:     s.ID,
 			Address:     s.Address,
 			Phase:       phase,
@@ -160,7 +162,7 @@ func SampleStores(env *session.Env, phase string, snap *cluster.Snapshot, ids []
 }
 
 // StoreWatches returns a watch for each leaving node. If ebb started the scale-in, the initial Region
-// count comes from the undo record.
+// count and size come from the undo record.
 func StoreWatches(
 	ctx context.Context, sess *session.Session, nodes []topology.Node,
 ) (watches []progress.StoreWatch) {
@@ -171,6 +173,7 @@ func StoreWatches(
 			ID:             n.Store.ID,
 			Phase:          progress.PhaseLeaving,
 			InitialRegions: before[n.Store.ID].Regions,
+			InitialMiB:     before[n.Store.ID].MiB,
 		}
 
 		if n.Instance != nil {
