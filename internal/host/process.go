@@ -5,7 +5,6 @@ import (
 	"context"
 	"math"
 	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
@@ -219,7 +218,7 @@ func (v *Facts) readLog(p *liveness.Process, loop *crashLoop, now time.Time) (fa
 	var lastingReady time.Time // a start that fails soon after it is ready does not end the loop
 
 	for _, line := range v.Lines["log"] {
-		entry := parseLog(line)
+		entry := liveness.ParseLog(line)
 		at := v.parseTime(entry.Time, now)
 
 		switch {
@@ -281,7 +280,7 @@ func (v *Facts) readExceptions(p *liveness.Process, now time.Time) []time.Time {
 	occurrences := map[string][]time.Time{}
 
 	for _, line := range v.Lines["exception"] {
-		entry := parseLog(line)
+		entry := liveness.ParseLog(line)
 		at := v.parseTime(entry.Time, now)
 
 		hasSurvived := p.Running && !at.Before(p.Since)
@@ -316,29 +315,4 @@ func (v *Facts) parseTime(text string, now time.Time) time.Time {
 	}
 
 	return now.Add(at.Sub(there))
-}
-
-type logEntry struct{ Time, Level, Message string }
-
-// A log line is JSON, or has the format "[time] [LEVEL] [file:line] [message] ...". The groups are the time, the level,
-// a quoted message and a plain one. The patterns also match a truncated line.
-var (
-	textLogLine = regexp.MustCompile(`^\[([^]]*)\] \[(\w+)\] \[[^]]*\] \[(?:"((?:[^"\\]|\\.)*)|([^]]*))`)
-	jsonLogLine = regexp.MustCompile(`^\{"time":"([^"]*)","level":"(\w+)".*?"message":"((?:[^"\\]|\\.)*)()`)
-)
-
-// parseLog parses a line of TiKV's log. It returns the zero value for any other line.
-func parseLog(line string) logEntry {
-	match := textLogLine.FindStringSubmatch(line)
-	if match == nil {
-		match = jsonLogLine.FindStringSubmatch(line)
-	}
-
-	if match == nil {
-		return logEntry{}
-	}
-
-	message, _ := strconv.Unquote(`"` + match[3] + `"`)
-
-	return logEntry{Time: match[1], Level: match[2], Message: strings.ReplaceAll(cmp.Or(message, match[3], match[4]), "\n", " ")}
 }
