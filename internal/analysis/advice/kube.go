@@ -1,6 +1,7 @@
 package advice
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -31,6 +32,14 @@ func Tiup(clusterArgs ClusterArgs, a Advice) Advice {
 	}
 
 	return a
+}
+
+// kubeRun matches the command and the cluster in the value of [KubeRunVariable]. Its group is the namespace flag.
+var kubeRun = regexp.MustCompile(` run \S+( -n \S+) --$`)
+
+// KubeStuck returns the advice for a store whose pod fails. clusterArgs must be those of ebb kube run.
+func KubeStuck(clusterArgs ClusterArgs) Advice {
+	return New("for the state of the pods, and the next steps: %v", Run(kubeRun.ReplaceAllString(clusterArgs.Words, " stuck$1")))
 }
 
 // IsAvailable reports whether the command can run on its cluster. It is false if ebb kube run refuses the action.

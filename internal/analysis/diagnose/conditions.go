@@ -128,7 +128,7 @@ func (a *analyzer) describeHeartbeat(s *cluster.Store) string {
 		text += ", but the leaders report its replicas as down"
 	}
 
-	if err := a.Hosts[s.ID].Err; err != "" {
+	if err := a.Hosts[s.ID].Err; err != "" && !a.clusterArgs().IsKube {
 		text += "; ssh: " + err
 	}
 

@@ -143,6 +143,7 @@ func Run(ev *Evidence) *Report {
 	}
 
 	a.adviseRestoringZones()
+	a.referToKubeStuck()
 	a.rankFindings()
 
 	failing := a.filterByCondition(cluster.Dead, a.planned).filter(func(s *cluster.Store) bool {

@@ -100,6 +100,20 @@ func (a *analyzer) adviseRestoringZones() {
 	}
 }
 
+// referToKubeStuck replaces the advice for silent stores on Kubernetes. Their remedy depends on their pods, which only
+// ebb kube stuck reads.
+func (a *analyzer) referToKubeStuck() {
+	if !a.clusterArgs().IsKube || a.UnsafeRecovery != "" {
+		return
+	}
+
+	for _, f := range a.found {
+		if !f.Remediation.IsZero() && a.filterByCondition(cluster.Silent, a.stores(f.Stores...).filter(isUp)) != nil {
+			f.Remediation = advice.KubeStuck(a.clusterArgs())
+		}
+	}
+}
+
 // isHostDead reports whether a store is dead, and its host is not known to respond.
 func (a *analyzer) isHostDead(s *cluster.Store) bool {
 	return a.Has(s, cluster.Dead) && a.Hosts[s.ID].State == "" && !a.Hosts[s.ID].IsReachable && !a.isRebuilt(s)
