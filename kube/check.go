@@ -8,6 +8,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient"
 
 	"github.com/spf13/cobra"
@@ -65,15 +66,15 @@ func (k *kube) check(ctx context.Context, args []string) error {
 
 	k.diagnose(ctx, v, pdclient.Sleep)
 
-	f := s.checkProcessEnded()
+	f := s.checkForceDeletion()
 	v.addEvidence(f, s)
 
-	switch explained := k.explain(s); {
-	case explained != nil && (v.pdErr == nil || s.isOnLostNode()):
+	if explained := k.explain(s); explained != nil {
 		f.State, f.Remediations = explained.State, explained.Remediations
-		f.Evidence = slices.Insert(f.Evidence, 0, startSentence(explained.Result)+": "+explained.Summary)
-	case f.Result == no && s.isKubeletReporting():
-		f.advise("delete the pod normally; if it remains, check its finalizers and the volume's events", k.deletePodCommand(s.pod, false))
+		first := []string{startSentence(explained.Result) + ": " + explained.Summary}
+		f.Evidence = lists.AppendNew(first, slices.Concat(explained.Evidence, f.Evidence)...)
+	} else {
+		f.Summary = s.String() + " is healthy, and needs nothing. " + f.Summary
 	}
 
 	if err := k.printFinding("kube-check", f); err != nil {
@@ -81,6 +82,20 @@ func (k *kube) check(ctx context.Context, args []string) error {
 	}
 
 	return resultCodes[f.Result]
+}
+
+// checkForceDeletion evaluates whether the pod can be force-deleted.
+func (s *slot) checkForceDeletion() *finding {
+	f, o := s.checkProcessEnded(), s.guard(endPodByForce)
+
+	switch {
+	case o == nil, f.Result != yes && s.view.pdErr == nil && s.checkClaimsSurvive() == nil:
+		return f
+	case o.isUnknown:
+		return f.conclude(inconclusive, "Cannot determine whether %s can be deleted. %s.", s, o.reason)
+	}
+
+	return f.conclude(no, "Keep %s. %s.", s, o.reason)
 }
 
 // Taints that mark a node as powered off. The cloud provider sets the first. An administrator sets the
@@ -97,7 +112,7 @@ func (s *slot) checkProcessEnded() *finding {
 
 	switch {
 	case s.alive:
-		f.conclude(no, "No: the process is alive. Store %d sent a heartbeat to PD %s ago.", s.pd.ID, humanize.Age(s.age))
+		f.conclude(no, "Do not force-delete the pod: its process is alive. Store %d sent a heartbeat to PD %s ago.", s.pd.ID, humanize.Age(s.age))
 		if !s.isKubeletReporting() && node != "" {
 			f.Summary += " Only the kubelet of " + node + " has stopped reporting."
 		}
@@ -105,24 +120,23 @@ func (s *slot) checkProcessEnded() *finding {
 		return f
 
 	case node == "":
-		return f.conclude(yes, "Yes: this pod has never run. It has no node yet.")
+		return f.conclude(yes, "The pod can be force-deleted: it has never run, and has no node yet.")
 
 	case isTerminated(s.pod):
-		return f.conclude(yes, "Yes: the kubelet of %s reported that all containers have terminated.", node)
+		return f.conclude(yes, "The pod can be force-deleted: the kubelet of %s reported that all containers have terminated.", node)
 
 	case s.node == nil:
 		return f.conclude(inconclusive, "Cannot determine whether the process is running: no information about %s.", node)
 
 	case s.isKubeletReporting(): // a taint can predate the last boot of the node
-		return f.conclude(no,
-			"Not needed: the kubelet of %s is healthy, and stops the process if the pod is deleted normally.", node)
+		return f.conclude(no, "Do not force-delete the pod: the kubelet of %s is reporting, and controls its process.", node)
 
 	case s.hasTaint(taintShutdown):
-		return f.conclude(yes, "Yes: the cloud provider reports that %s is shut down.", node)
+		return f.conclude(yes, "The pod can be force-deleted: the cloud provider reports that %s is shut down.", node)
 
 	case s.hasTaint(taintOutOfService):
 		return f.conclude(yes,
-			"Yes, if %s is really powered off: %s. Kubernetes has not verified this.", node, describeTaintOrigin(s.node))
+			"The pod can be force-deleted if %s is really powered off: %s. Kubernetes has not verified this.", node, describeTaintOrigin(s.node))
 	}
 
 	return f.conclude(inconclusive,

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"slices"
@@ -24,8 +25,12 @@ type claim struct {
 
 	// hosts are the only nodes that can use the volume. It is empty if the volume can move.
 	hosts []string
+	// zone has the labels that a node needs for a volume that is not local, such as a cloud disk, or is "".
+	zone string
 	// isStranded is set if no Ready node satisfies the node affinity of the volume.
 	isStranded bool
+	// reclaimPolicy is that of the volume, or "" if it could not be read.
+	reclaimPolicy corev1.PersistentVolumeReclaimPolicy
 	// attachedTo lists the nodes that the volume is attached to. Local volumes are never attached.
 	attachedTo []string
 	// otherUser is another pod that uses the claim, or "".
@@ -81,7 +86,8 @@ func (k *kube) readClaims(ctx context.Context, v *view) error {
 
 		for _, p := range persistent {
 			if p.Name == pvc.Spec.VolumeName {
-				c.hosts, c.isStranded = hostsOf(p), v.lacksNodeFor(p)
+				c.hosts, c.zone, c.isStranded = hostsOf(p), zoneOf(p), v.lacksNodeFor(p)
+				c.reclaimPolicy = p.Spec.PersistentVolumeReclaimPolicy
 			}
 		}
 
@@ -147,6 +153,17 @@ func hostsOf(p *corev1.PersistentVolume) (hosts []string) {
 	return hosts
 }
 
+// zoneOf returns the labels that the node affinity of a volume requires, or "" if it has none or the volume is local.
+func zoneOf(p *corev1.PersistentVolume) string {
+	if len(termsOf(p)) == 0 || len(hostsOf(p)) > 0 || p.Spec.Local != nil || p.Spec.HostPath != nil {
+		return ""
+	}
+
+	return strings.Join(lists.Map(termsOf(p)[0].MatchExpressions, func(e corev1.NodeSelectorRequirement) string {
+		return e.Key + "=" + strings.Join(e.Values, " or ")
+	}), " and ")
+}
+
 // lacksNodeFor reports whether a volume has a node affinity that no Ready node satisfies. It is false if the nodes are
 // not known. Volumes use only the operator In, so any other requirement counts as satisfied.
 func (v *view) lacksNodeFor(p *corev1.PersistentVolume) bool {
@@ -181,6 +198,16 @@ func (s *slot) remainingClaims() []*claim {
 	return lists.Where(s.claims, func(c *claim) bool { return c.DeletionTimestamp == nil })
 }
 
+// heldClaims returns the claims with a volume that are being deleted, and that remain until the pod ends. An unscheduled
+// pod holds none.
+func (s *slot) heldClaims() []*claim {
+	if s.pod == nil || s.pod.Spec.NodeName == "" {
+		return nil
+	}
+
+	return lists.Where(s.claims, func(c *claim) bool { return c.DeletionTimestamp != nil && c.Spec.VolumeName != "" })
+}
+
 // oldClaims returns the remaining claims on which the slot's store has run. The label store-id proves nothing, because a pod
 // gets it only once, and passes it on to later claims (TiDB Operator 1.6, UpdateMetaInfo).
 func (s *slot) oldClaims() []*claim {
@@ -204,6 +231,8 @@ func (s *slot) inspectClaims() contentsOfClaims {
 		return claimsUnknown
 	case len(remaining) == 0:
 		return claimsGone
+	case s.crash.hasForeignData():
+		return claimsUnknown
 	case len(old) == 0:
 		return claimsNew
 	case s.crash.isDuplicateAddress(): // a wiped disk keeps its claim
@@ -214,8 +243,8 @@ func (s *slot) inspectClaims() contentsOfClaims {
 
 	// A new store that starts on these claims keeps their UIDs, so the precondition of a deletion would not protect it.
 	hasNewClaim := len(old) < len(remaining)
-	failsUnexplained := s.crash != nil && s.crash.fatal == ""
-	mayBeRegistering := s.crash == nil && s.isRunningSince(s.pd.LastHeartbeat)
+	failsUnexplained := s.crash != nil && !s.hasLastWords()
+	mayBeRegistering := (s.crash == nil || s.crash.container.State.Running != nil) && s.mayBeStarting()
 
 	if hasNewClaim || failsUnexplained || mayBeRegistering {
 		return claimsUnknown
@@ -224,26 +253,42 @@ func (s *slot) inspectClaims() contentsOfClaims {
 	return claimsOld
 }
 
-// isRunningSince reports whether the store's container is running, and has started after a time.
-func (s *slot) isRunningSince(t time.Time) bool {
-	return s.pod != nil && slices.ContainsFunc(s.pod.Status.ContainerStatuses, func(c corev1.ContainerStatus) bool {
-		return c.Name == s.component && c.State.Running != nil && c.State.Running.StartedAt.After(t)
-	})
+// mayBeStarting reports whether the store's container has started since the last heartbeat, or is about to start. One
+// that has been waiting for minutes is not, such as for a volume that cannot be mounted.
+func (s *slot) mayBeStarting() bool {
+	if s.pod == nil || s.schedulerMessage() != "" {
+		return false
+	}
+
+	c := s.storeContainer()
+	if c != nil && c.State.Waiting == nil {
+		return s.isContainerRestarting()
+	}
+
+	changes := []time.Time{s.pod.CreationTimestamp.Time, podCondition(s.pod, corev1.PodReady).LastTransitionTime.Time}
+	if ready := readyCondition(s.node); ready != nil {
+		changes = append(changes, ready.LastTransitionTime.Time)
+	}
+
+	return (c != nil || s.pod.Status.Phase == corev1.PodPending) && !isOlder(slices.MaxFunc(changes, time.Time.Compare), startTimeout)
 }
 
 // affinityConflict matches the scheduler's message for a volume on another node, in its older and its newer wording.
 var affinityConflict = regexp.MustCompile(`volume node affinity conflict|PersistentVolume's node affinity`)
 
-// findStrandedClaim returns a claim whose volume no Ready node can use, or nil.
+// findStrandedClaim returns a claim whose volume no Ready node can use, and that may be local, or nil.
 func (s *slot) findStrandedClaim() *claim {
+	return cmp.Or(lists.Where(s.claimsWithoutNode(), func(c *claim) bool { return c.zone == "" })...)
+}
+
+// findClaimWithoutZone returns a claim whose volume needs a new node in its zone, or nil.
+func (s *slot) findClaimWithoutZone() *claim {
+	return cmp.Or(lists.Where(s.claimsWithoutNode(), func(c *claim) bool { return c.zone != "" })...)
+}
+
+func (s *slot) claimsWithoutNode() []*claim {
 	// Without permission to read nodes and volumes, the scheduler still names the reason.
 	isConflict := (s.view.nodes == nil || s.view.hasUnreadVolumes) && affinityConflict.MatchString(s.schedulerMessage())
 
-	for _, c := range s.remainingClaims() {
-		if c.isStranded || isConflict {
-			return c
-		}
-	}
-
-	return nil
+	return lists.Where(s.remainingClaims(), func(c *claim) bool { return c.isStranded || isConflict })
 }

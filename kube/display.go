@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/cli/ui"
 	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
@@ -34,8 +35,10 @@ type displayDocument struct {
 	Cluster   cluster.Ref `json:"cluster"`
 	Namespace string      `json:"namespace"`
 	// Operator is the release of TiDB Operator.
-	Operator string     `json:"operator"`
-	Stores   []storeRow `json:"stores"`
+	Operator string `json:"operator"`
+	// Replicas counts the Regions that lack live replicas. It is omitted if no store has failed.
+	Replicas *loss.Replicas `json:"replicas,omitempty"`
+	Stores   []storeRow     `json:"stores"`
 }
 
 // storeRow is a store in the JSON output of display.
@@ -88,9 +91,12 @@ func (k *kube) display(ctx context.Context, args []string) error {
 			Cluster:   v.clusterRef(),
 			Namespace: k.namespace,
 			Operator:  c.operator.release,
+			Replicas:  v.replicas,
 			Stores:    rows,
 		})
 	} else {
+		k.printReplicas(c.Name, v.replicas)
+
 		if k.Out.IsTerminal() {
 			fmt.Fprintf(k.Out, "%s/%s  TiDB Operator %s\n\n", k.namespace, c.Name, c.operator.release)
 		}
@@ -116,6 +122,19 @@ func (k *kube) display(ctx context.Context, args []string) error {
 	}
 
 	return cmp.Or(err, v.pdErr)
+}
+
+// printReplicas prints a paragraph on the Regions of a cluster that lack live replicas, if any do. count can be nil.
+func (k *kube) printReplicas(name string, count *loss.Replicas) {
+	style := ui.Yellow
+	if count.HasOutage() {
+		style = ui.Red
+	}
+
+	if count.IsLacking() {
+		k.Out.Line(style, name+": "+strings.Join(count.Describe(), "; ")+".")
+		fmt.Fprintln(k.Out)
+	}
 }
 
 // stateStyles maps node states and store states to colors.

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
 	"ebb/internal/analysis/advice"
@@ -32,6 +31,10 @@ type explainer struct {
 	cluster *tidbCluster
 }
 
+func (k *kube) newExplainer(s *slot) *explainer {
+	return &explainer{finding: newFinding(s), kube: k, slot: s, view: s.view, cluster: s.view.cluster}
+}
+
 // explain returns the finding for the state of a slot, or nil if the slot needs nothing.
 func (k *kube) explain(s *slot) *finding {
 	row := classify(s)
@@ -39,9 +42,13 @@ func (k *kube) explain(s *slot) *finding {
 		return nil
 	}
 
-	e := &explainer{finding: newFinding(s), kube: k, slot: s, view: s.view, cluster: s.view.cluster}
+	e := k.newExplainer(s)
 	e.State = row.name
 	e.Result = map[actor]string{byPerson: stuck, byLateOperator: stuck, byUnknown: inconclusive}[row.actor]
+
+	if len(s.heldClaims()) > 0 && (s.hasStore() || s.peersErr != nil) { // in whichever state
+		defer e.adviseKeepingPod()
+	}
 
 	if (row.actor == byOperator || row.actor == byLateOperator) && e.explainBlocker() {
 		e.Result = stuck
@@ -80,7 +87,72 @@ func (e *explainer) adviseCheckingAgain(when string) {
 
 func (e *explainer) unknown() {
 	e.say("Cannot determine the state of %s.", e.slot)
-	e.view.addEvidence(e.finding, e.slot)
+
+	if e.view.pdErr != nil {
+		e.adviseCheckingAgain(keepUntilPDIsRead)
+	} else {
+		e.view.addEvidence(e.finding, e.slot)
+	}
+}
+
+const keepUntilPDIsRead = "keep the claims, the pods and the nodes as they are until PD can be read; when it can"
+
+// adviseKeepingPod puts the steps first that protect the data in a claim that is being deleted.
+func (e *explainer) adviseKeepingPod() {
+	later := e.Remediations
+	e.Remediations = nil
+
+	e.advise(fmt.Sprintf("keep the pod: do not delete, evict or restart it, because its end completes the deletion of %s",
+		humanize.JoinAnd(lists.Map(e.slot.heldClaims(), func(c *claim) string { return c.Name }))), "")
+
+	if own, _, update := e.slot.revisions(); own != update {
+		e.note("A rollout is running, and will restart this pod")
+	}
+
+	for _, c := range e.slot.heldClaims() {
+		e.adviseRetaining(c)
+	}
+
+	e.Remediations = append(slices.Compact(e.Remediations), later...)
+}
+
+// adviseRetaining makes a volume outlive its claim. TiDB Operator 1.x sets the reclaim policy of each volume to that of the
+// spec, also while it is paused, if it may change volumes (reclaimPolicyManager).
+func (e *explainer) adviseRetaining(c *claim) {
+	const retain = corev1.PersistentVolumeReclaimRetain
+
+	wanted := e.cluster.Spec.PVReclaimPolicy
+	e.note("The reclaim policy of the volume %s is %s. Only with Retain does it outlive the claim", c.Spec.VolumeName, cmp.Or(c.reclaimPolicy, "unknown"))
+
+	switch {
+	case cmp.Or(wanted, retain) == retain && cmp.Or(c.reclaimPolicy, wanted) == retain:
+		return
+	case e.cluster.operator == operator1 && wanted != retain:
+		e.advise(fmt.Sprintf("retain the volumes with spec.pvReclaimPolicy, which is %s; that restarts no store, and TiDB Operator "+
+			"would revert a patch of the volume", cmp.Or(wanted, "not set")),
+			e.kube.kubectlCommand("patch %s --type merge -p %s", e.cluster, shellword.Quote(`{"spec":{"pvReclaimPolicy":"Retain"}}`)))
+	default:
+		e.advise("retain the volume", fmt.Sprintf("%s patch pv %s -p %s", e.kube.kubectl,
+			shellword.Quote(c.Spec.VolumeName), shellword.Quote(`{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}`)))
+	}
+
+	e.Result = stuck
+}
+
+func (e *explainer) claimDeleted() {
+	s := e.slot
+	e.say("The claim %s is being deleted, but store %d still has its data there. Only %s keeps the claim.", s.heldClaims()[0].Name, s.pd.ID, s)
+
+	if s.crash != nil {
+		e.note("Pod: %s", s.crash)
+	}
+
+	if s.isOnLostNode() {
+		e.note("%s has stopped reporting. If it returns, or is tainted or deleted, Kubernetes can end the pod", s.pod.Spec.NodeName)
+	}
+
+	e.noteDeadStore()
+	e.adviseReplacement("because the deletion of a claim cannot be undone")
 }
 
 func (e *explainer) offlineReverted() {
@@ -123,7 +195,7 @@ func (e *explainer) migrating() {
 		e.advise("follow the migration", e.command(advice.Watch))
 	}
 
-	if s.intent == intentKeep && !s.pd.PhysicallyDestroyed && s.alive {
+	if s.intent == intentKeep && !s.pd.PhysicallyDestroyed && s.alive && len(s.heldClaims()) == 0 {
 		e.advise("or, to keep the store, cancel its scale-in", e.command(advice.CancelOffline))
 	}
 }
@@ -162,7 +234,7 @@ func (e *explainer) replacing() {
 
 func (e *explainer) terminatingOnLostNode() {
 	e.say("%s is being deleted, but remains on the lost node %s. That also delays failovers.", e.slot, e.slot.pod.Spec.NodeName)
-	e.advise("force-delete the pod, whose store has left the cluster", e.kube.deletePodCommand(e.slot.pod, true))
+	e.adviseDeletingPod("force-delete the pod, whose store has left the cluster", true)
 }
 
 func (e *explainer) terminationOverdue() {
@@ -179,7 +251,7 @@ func (e *explainer) mislabelled() {
 	s := e.slot
 	if s.pd == nil {
 		e.say("TiDB Operator does not remove %s: it is ready, but PD has no store for it.", s)
-		e.advise("read the log", e.kube.kubectlCommand("logs %s -c %s", s.name, s.component))
+		e.advise("read the log", e.logCommand())
 
 		return
 	}
@@ -230,81 +302,42 @@ func (e *explainer) notCreated() {
 	e.advise("read the events of its owner, and check that TiDB Operator is running", e.kube.kubectlCommand("describe %s", owner))
 }
 
-// checkDataUnneeded reports whether no Region and no other pod needs the data of a Tombstone store, and adds the evidence.
-func (e *explainer) checkDataUnneeded() bool {
-	s := e.slot
-
-	for _, c := range s.remainingClaims() {
-		if c.otherUser != "" {
-			e.note("pod/%s also uses the claim %s", c.otherUser, c.Name)
-			e.advise("keep the claim until no other pod uses it", "")
-
-			return false
-		}
-	}
-
-	if s.peersErr != nil {
-		e.note("The data of store %d may still be needed: %v", s.pd.ID, s.peersErr)
-		e.advise("keep the volumes, and check the Regions", advice.Diagnose.On(e.kube.clusterArgs(e.cluster)).String())
-
-		return false
-	}
-
-	e.note("No Region has a peer on store %d", s.pd.ID)
-
-	return true
-}
-
 func (e *explainer) tombstoneInstance() {
 	e.say("Store %d is Tombstone, but the spec keeps %s.", e.slot.pd.ID, e.slot)
-
-	if e.checkDataUnneeded() {
-		e.advise(deleteInstanceText, e.kube.deleteInstanceCommand(e.slot))
-	}
+	e.adviseDeletingInstance()
 }
 
 // tombstoneClaims explains how the pod of a Tombstone store becomes a new store. Fewer replicas are no remedy: a
 // StatefulSet loses its last pod, which can have a healthy store. No other state leads to the deletion of a claim.
 func (e *explainer) tombstoneClaims() {
 	s := e.slot
-	e.say("Store %d is Tombstone, but the spec keeps %s. The pod needs new claims to join as a new store.", s.pd.ID, s)
+	e.say("Store %d is Tombstone, but the spec keeps %s, which cannot join as a new store on the old data.", s.pd.ID, s)
 
 	if s.crash != nil {
 		e.note("Pod: %s", s.crash)
 	}
 
-	if !e.checkDataUnneeded() {
-		return
-	}
-
-	if s.nodeState() == "Ready" {
-		e.note("The new pod can return to %s, unless you cordon that node first", s.pod.Spec.NodeName)
-	}
-
-	for _, c := range s.oldClaims() {
-		e.advise(fmt.Sprintf("delete the claim %s, which discards the data of store %d", c.Name, s.pd.ID), e.kube.deleteClaimCommand(c))
-	}
-
-	if s.pod != nil {
-		e.adviseDeletingPod("then delete the pod")
-	}
-}
-
-// adviseDeletingPod is for the pod of a Tombstone store whose claims are being deleted. No new pod can use those, so a
-// process that may still run on a lost node does no harm.
-func (e *explainer) adviseDeletingPod(text string) {
-	isForced := e.slot.isOnLostNode() || e.slot.isTerminationOverdue()
-	e.advise(text+"; Kubernetes creates it again with new claims", e.kube.deletePodCommand(e.slot.pod, isForced))
+	e.adviseDeletingClaims()
 }
 
 func (e *explainer) unknownClaims() {
-	e.say("Store %d is Tombstone, but ebb cannot determine whether the claims of %s still have its data.", e.slot.pd.ID, e.slot)
-	e.view.addEvidence(e.finding, e.slot)
+	s := e.slot
+
+	e.say("Store %d is Tombstone, but ebb cannot determine whether the claims of %s still have its data.", s.pd.ID, s)
+	e.view.addEvidence(e.finding, s)
+
+	if s.crash.hasForeignData() {
+		e.noteCrash()
+		e.advise(podFixes[s.crash.cause().Fix], "")
+
+		return
+	}
+
 	e.adviseCheckingAgain("keep the claims, because a new store can be starting on them; in a minute")
 
-	if e.slot.crash != nil {
-		e.advise("if the pod keeps failing, find out why: \"store is tombstone\" shows that the claims have the old data",
-			e.kube.kubectlCommand("logs %s -c %s --previous", e.slot.name, e.slot.crash.container.Name))
+	if s.crash != nil {
+		e.adviseFix(s.crash.cause().Fix)
+		e.advise("if the pod keeps failing, find out why: \"store is tombstone\" shows that the claims have the old data", e.logCommand())
 	}
 }
 
@@ -316,13 +349,13 @@ func (e *explainer) claimsWithoutStore() {
 // adviseOnUnknownData is for claims whose store PD has forgotten, or has never seen. ebb prints no deletion for them.
 func (e *explainer) adviseOnUnknownData() {
 	e.note("PD has no record that shows whose data is in the claims of %s", e.slot)
-	e.advise("the pod needs new claims; before you delete the old ones yourself, verify that no Region has a peer on a store that PD has forgotten",
+	e.advise("keep the claims until you know whose data they have; to find the peers on stores that PD has forgotten",
 		advice.Orphans.On(e.kube.clusterArgs(e.cluster)).String())
 }
 
 func (e *explainer) podHoldsClaims() {
 	e.say("Store %d is Tombstone, and its claims are being deleted, but %s still holds them.", e.slot.pd.ID, e.slot)
-	e.adviseDeletingPod("delete the pod")
+	e.adviseDeletingPod("delete the pod; Kubernetes creates it again with new claims", e.slot.needsForce())
 }
 
 func (e *explainer) kubeletSilent() {
@@ -335,18 +368,38 @@ func (e *explainer) kubeletSilent() {
 
 func (e *explainer) volumeStranded() {
 	s := e.slot
-	stranded := s.findStrandedClaim()
-	place := cmp.Or(strings.Join(stranded.hosts, ", "), s.pod.Spec.NodeName, "its node")
+	stranded, condition := s.findStrandedClaim(), "if it is permanently lost"
 
-	e.say("%s cannot run: its volume %s exists only on %s, which is lost.", s, stranded.Name, place)
+	if e.view.hasUnreadVolumes {
+		e.say("%s cannot run: no available node can use its volume %s.", s, stranded.Name)
+		e.note("ebb could not read whether the volume is local")
+		e.advise("if the volume belongs to a zone, add a node in that zone", "")
+
+		condition = "if the volume is local, and its node is permanently lost"
+	} else {
+		e.say("%s cannot run: its volume %s exists only on %s, which is not available.", s, stranded.Name, cmp.Or(s.lostNodeName(), "its node"))
+	}
+
 	e.noteDeadStore()
 	e.advise("if the node can return, bring it back: the data is still there", "")
 
 	if s.hasStore() {
-		e.adviseReplacement("if it is permanently lost")
+		e.adviseReplacement(condition)
 	} else {
 		e.adviseOnUnknownData()
 	}
+}
+
+func (e *explainer) zoneWithoutNode() {
+	c := e.slot.findClaimWithoutZone()
+
+	e.say("%s cannot be scheduled: its volume %s needs a node with %s, and none is Ready.", e.slot, c.Name, c.zone)
+	e.noteDeadStore()
+	e.adviseAddingNode(c)
+}
+
+func (e *explainer) adviseAddingNode(c *claim) {
+	e.advise("add a node in the zone of the volume, with "+c.zone+": the data is still there; more replicas would not help", "")
 }
 
 func (e *explainer) nodeLost() {
@@ -359,15 +412,16 @@ func (e *explainer) nodeLost() {
 		e.note("ebb could not read the volumes. A new pod can use them only if they are not local")
 	}
 
+	if c := s.findClaimWithoutZone(); c != nil {
+		e.adviseAddingNode(c)
+	}
+
 	switch {
 	case s.checkProcessEnded().Result == yes:
-		e.advise("force-delete the pod, whose process has ended; the data is kept", e.kube.deletePodCommand(s.pod, true))
-	case s.node == nil:
-		e.advise("verify that the machine of "+node+" is powered off; Kubernetes removes the pods of a deleted node", "")
-	default:
-		e.advise("power off "+node+" (cloud console, IPMI), verify that it is off, and only then taint the node: Kubernetes then "+
-			"deletes its pods and detaches its volumes immediately; the data is kept",
-			fmt.Sprintf("%s taint nodes %s %s=nodeshutdown:NoExecute", e.kube.kubectl, node, taintOutOfService))
+		e.adviseDeletingPod("force-delete the pod, whose process has ended; the data is kept", true)
+	case !e.advisePowerOff() && s.hasStore():
+		e.adviseReplacement("or, if this store cannot return")
+		return
 	}
 
 	if e.view.hasUnreadVolumes && s.hasStore() {
@@ -395,25 +449,6 @@ func (e *explainer) duplicateAddress() {
 	e.adviseReplacement("if the data is lost")
 }
 
-func (e *explainer) crashing() {
-	s := e.slot
-	e.say("%s is in %s.", s, s.crash)
-
-	if s.crash.logErr != nil {
-		e.note("ebb could not read the log: %v", s.crash.logErr)
-	}
-
-	e.noteDeadStore()
-	e.advise("read the log, and correct the cause", e.kube.kubectlCommand("logs %s -c %s --previous", s.name, s.crash.container.Name))
-
-	switch {
-	case s.hasStore():
-		e.adviseReplacement("if it cannot be repaired")
-	case s.crash.isTombstone():
-		e.adviseOnUnknownData()
-	}
-}
-
 func (e *explainer) notStarting() {
 	s := e.slot
 
@@ -423,17 +458,19 @@ func (e *explainer) notStarting() {
 
 	if s.pod.Status.Phase == corev1.PodPending {
 		e.advise("read the events of the pod, and correct the cause", e.kube.kubectlCommand("describe pod %s", s.name))
-	} else {
-		e.advise("read the log, and correct the cause", e.kube.kubectlCommand("logs %s -c %s", s.name, s.component))
 	}
 
-	if s.hasStore() {
-		e.adviseReplacement("if it cannot be repaired")
+	e.adviseReadingLog()
+
+	if s.hasStore() && s.nodeState() != "Ready" { // such as for a role that cannot read nodes
+		e.adviseReplacement("or, if its node is permanently lost")
 	}
 }
 
 func (e *explainer) starting() {
 	switch s := e.slot; {
+	case s.hasStore() && s.pd.Unheard():
+		e.say("%s has registered, and PD has no heartbeat from it yet.", e.subject())
 	case s.hasStore():
 		e.say("%s is restarting; its last heartbeat was %s ago.", e.subject(), humanize.Age(s.age))
 	case s.isTombstone():
@@ -445,8 +482,13 @@ func (e *explainer) starting() {
 	e.noteWaitingContainers()
 }
 
+func (e *explainer) silentStore() {
+	e.say("%s has sent no heartbeat for %s.", e.subject(), humanize.Age(e.slot.age))
+	e.adviseCheckingAgain("Kubernetes reports no failure yet; in a minute")
+}
+
 func (e *explainer) noteWaitingContainers() {
-	for _, c := range e.slot.pod.Status.ContainerStatuses {
+	for _, c := range slices.Concat(e.slot.pod.Status.InitContainerStatuses, e.slot.pod.Status.ContainerStatuses) {
 		if w := c.State.Waiting; w != nil {
 			e.note("Container %s: %s", c.Name, strings.TrimSuffix(w.Reason+": "+w.Message, ": "))
 		}
@@ -462,6 +504,11 @@ func (e *explainer) noteDeadStore() {
 	}
 
 	e.note("Store %d has sent no heartbeat for %s, and has %s", s.pd.ID, humanize.Age(s.age), humanize.CountWithNoun(s.pd.RegionCount, "Region"))
+
+	if s.component == tikv && e.view.replicas.HasOutage() {
+		e.note("Keep its volumes: the failed stores can have the only copies of the Regions without a majority")
+		return
+	}
 
 	spec, status := e.cluster.component(s.component)
 	_, hasFailedOver := status.FailureStores[s.pd.ID.String()]
@@ -507,8 +554,15 @@ func (e *explainer) failoverEnded() {
 
 // adviseReplacement adds the next step that replaces the store of the slot. condition starts its sentence.
 func (e *explainer) adviseReplacement(condition string) {
+	if e.view.mayLackMajority() {
+		e.advise("replace no store while Regions may have no majority; if the failed stores cannot return, see the last resort in the help",
+			e.kube.self+" run --help")
+
+		return
+	}
+
 	if e.slot.countMissingTargets() == 0 {
-		e.advise(condition+", replace the store; when it is Tombstone, ebb prints what remains to be done", e.command(advice.ScaleIn, "--wait"))
+		e.advise(condition+", replace the store; when it is Tombstone, check again", e.command(advice.ScaleIn, "--wait"))
 		return
 	}
 
@@ -526,7 +580,7 @@ func (e *explainer) adviseTargets(others ...*slot) {
 
 	switch {
 	case len(coming) > 0:
-		e.advise(fmt.Sprintf("let %s start, which will take its Regions; more replicas would not help", coming[0]), "")
+		e.advise(fmt.Sprintf("let %s start, and wait for its new store, which will take the Regions; more replicas would not help", coming[0]), "")
 	case e.cluster.Spec.Paused:
 		e.advise("resume TiDB Operator, which cannot add a store while it is paused", e.kube.resumeCommand(e.cluster))
 	case spec != nil:
@@ -538,32 +592,4 @@ func (e *explainer) adviseTargets(others ...*slot) {
 	}
 
 	e.adviseCheckingAgain("when that store is Up")
-}
-
-// deleteCommand returns a command that deletes exactly one object, and does not wait for its finalizers. kubectl delete
-// has no flag for a precondition. options are further fields of DeleteOptions.
-func (k *kube) deleteCommand(of kind, object metav1.Object, options string) string {
-	body := fmt.Sprintf(`{"preconditions":{"uid":%q}%s}`, object.GetUID(), options)
-	path := fmt.Sprintf("/api/v1/namespaces/%s/%s/%s", k.namespace, of.Resource, object.GetName())
-
-	return fmt.Sprintf("echo %s | %s delete --raw %s -f - >/dev/null", shellword.Quote(body), k.kubectl, shellword.Quote(path))
-}
-
-func (k *kube) deleteClaimCommand(c *claim) string { return k.deleteCommand(claims, c, "") }
-
-// deletePodCommand returns the command that deletes a pod. With force, it does not wait for the kubelet.
-func (k *kube) deletePodCommand(pod *corev1.Pod, force bool) string {
-	if force {
-		return k.deleteCommand(pods, pod, `,"gracePeriodSeconds":0`)
-	}
-
-	return k.deleteCommand(pods, pod, "")
-}
-
-const deleteInstanceText = "delete the instance; TiDB Operator then adds one with a new name, takes the store offline, and " +
-	"deletes the pod and its volumes; this cannot be cancelled"
-
-// deleteInstanceCommand returns the command with which TiDB Operator 2 replaces a store. It never reuses the name.
-func (k *kube) deleteInstanceCommand(s *slot) string {
-	return k.kubectlCommand("delete %s %s --wait=false", s.component, shellword.Quote(s.instance.Name))
 }

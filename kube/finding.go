@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"ebb/internal/cli/ui"
+	"ebb/internal/x/lists"
 )
 
 // finding is a conclusion about one object, with its evidence and the next steps.
@@ -59,9 +60,9 @@ func (f *finding) conclude(result, format string, args ...any) *finding {
 	return f
 }
 
-// note adds a line of evidence.
+// note adds a line of evidence, unless f has it.
 func (f *finding) note(format string, args ...any) {
-	f.Evidence = append(f.Evidence, fmt.Sprintf(format, args...))
+	f.Evidence = lists.AppendNew(f.Evidence, fmt.Sprintf(format, args...))
 }
 
 // advise adds a next step and returns f. The command may be empty.

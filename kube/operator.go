@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/x/lists"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -92,6 +93,10 @@ type tidbCluster struct {
 		Cluster       clusterName // the TidbCluster that this one joins
 		ClusterDomain string
 		AcrossK8s     bool
+
+		ConfigUpdateStrategy string
+		PVReclaimPolicy      corev1.PersistentVolumeReclaimPolicy
+		EnablePVReclaim      bool
 	}
 
 	Status struct{ TiKV, TiFlash, PD, TiProxy componentStatus } // 1.x
@@ -142,7 +147,7 @@ func (k *kube) clusterOf(ctx context.Context, pod *corev1.Pod) (*tidbCluster, er
 
 	all, err := k.clusters(ctx)
 	for _, c := range all {
-		if c.operator == o && c.instance() == name {
+		if c.operator == o && c.instance() == name && c.isOwnerOf(pod) {
 			return c, nil
 		}
 	}
@@ -183,5 +188,14 @@ func (k *kube) podsOf(ctx context.Context, c *tidbCluster, components string) ([
 	o := c.operator
 	selector := fmt.Sprintf("%s=%s,%s in (%s)", o.clusterLabel, c.instance(), o.componentLabel, components)
 
-	return list[corev1.Pod](ctx, k.inNamespace(c.Namespace), pods, selector)
+	labelled, err := list[corev1.Pod](ctx, k.inNamespace(c.Namespace), pods, selector)
+
+	return lists.Where(labelled, c.isOwnerOf), err
+}
+
+// isOwnerOf reports whether a pod with the label of the cluster belongs to it. Helm and Argo CD can give several
+// clusters of TiDB Operator 1.x the same instance label.
+func (c *tidbCluster) isOwnerOf(pod *corev1.Pod) bool {
+	ordinal, hasPrefix := strings.CutPrefix(pod.Name, c.Name+"-"+pod.Labels[operator1.componentLabel]+"-")
+	return c.operator != operator1 || hasPrefix && strings.Trim(ordinal, "0123456789") == ""
 }

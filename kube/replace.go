@@ -2,12 +2,12 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 )
@@ -20,7 +20,7 @@ import (
 var unsupportedFlags = []string{"--prune", "--to", "--one-by-one"}
 
 // replace runs a scale-in that replaces the stores of pods. runEbb runs a command line of ebb.
-func (k *kube) replace(ctx context.Context, v *view, words []string, runEbb func(...string) error) error {
+func (k *kube) replace(v *view, words []string, runEbb func(...string) error) error {
 	for _, flag := range unsupportedFlags {
 		if hasFlag(words, flag) {
 			return usage(advice.Text("remove "+flag+"; to wait until the store is Tombstone, use --wait"), "%s is not supported on Kubernetes", flag)
@@ -48,11 +48,22 @@ func (k *kube) replace(ctx context.Context, v *view, words []string, runEbb func
 			humanize.JoinAnd(lists.Map(kept, (*slot).String))))
 	}
 
+	for _, s := range lists.Where(kept, func(s *slot) bool { return s.crash != nil && !printsJSON(words) }) {
+		note := fmt.Sprintf("%s is in %s", s, s.crash)
+		if s.crash.cause().Data == liveness.DataNotInvolved {
+			note += "; its data is not the cause, so a new store can fail in the same way"
+		}
+
+		k.Err.Hang("note: ", note)
+	}
+
 	if err := runEbb(words...); err != nil || hasFlag(words, "--dry-run") {
 		return err
 	}
 
-	return k.printTombstones(ctx, v.cluster, words)
+	k.hintAtStuck(words)
+
+	return nil
 }
 
 func hasFlag(words []string, flag string) bool {
@@ -82,11 +93,14 @@ func (k *kube) checkReplaceable(s *slot, selected []*slot) error {
 	case s.intent != intentKeep && s.alive:
 		return fail(exitRefused, advice.Text("find its process, and stop it first"), "replace store %d: it is alive, but has no pod here", s.pd.ID)
 
-	case status.Phase == upgradePhase && s.alive:
+	case status.Phase == upgradePhase && s.alive && len(s.heldClaims()) == 0:
 		return fail(exitRefused, advice.Text("wait until the upgrade has finished"), "replace store %d: the upgrade of %s would stop at it", s.pd.ID, s.component)
 
+	case s.countMissingTargets(selected...) > 0 && s.view.mayLackMajority():
+		return fail(exitRefused, seeStuck, "replace store %d: %s", s.pd.ID, strings.Join(s.view.replicas.Describe(), "; "))
+
 	case s.countMissingTargets(selected...) > 0:
-		e := &explainer{finding: new(finding), kube: k, slot: s, view: s.view, cluster: s.view.cluster}
+		e := k.newExplainer(s)
 		e.adviseTargets(selected...)
 
 		return fail(exitRefused, advice.Text(strings.TrimSuffix("first "+e.Remediations[0].Text+": "+e.Remediations[0].Command, ": ")),
@@ -107,7 +121,9 @@ func (k *kube) refuseForOperator2(selected []*slot, runEbb func(...string) error
 
 	f := newFinding(selected[0]).conclude(no, "%s. The checks have passed.", refusal)
 	for _, s := range selected {
-		f.advise(deleteInstanceText, k.deleteInstanceCommand(s))
+		e := k.newExplainer(s)
+		e.finding = f
+		e.adviseDeletingInstance()
 	}
 
 	fmt.Fprintln(k.Out)
@@ -115,32 +131,10 @@ func (k *kube) refuseForOperator2(selected []*slot, runEbb func(...string) error
 	return cmp.Or(f.show(k.Out), error(silentExit(exitRefused)))
 }
 
-// printTombstones ends a command that has waited for stores. It prints the next steps for each pod whose store is Tombstone.
-func (k *kube) printTombstones(ctx context.Context, c *tidbCluster, words []string) error {
-	v, err := k.readSlots(ctx, c)
-	defer v.pd.close()
-
-	kept := lists.Where(v.slots, func(s *slot) bool { return s.intent == intentKeep })
-	found := lists.Map(lists.Where(kept, (*slot).isTombstone), k.explain)
-
-	switch {
-	case hasFlag(words, "--jq"): // the filter would not apply
-		return nil
-	case printsJSON(words) && len(found) > 0:
-		return printJSON(k.Out, "kube-stuck", stuckDocument{Namespace: k.namespace, Findings: found})
-	case printsJSON(words):
-		return nil
-	case err != nil, v.pdErr != nil, len(found) == 0 && slices.ContainsFunc(kept, (*slot).isLeaving):
-		k.Hint("when the store is Tombstone, for the commands that give its pod new claims: %v", advice.Run(k.selfCommand("stuck")))
+// hintAtStuck ends a command that has waited for stores. That command prints no deletion, because its output can be read
+// hours later, when a new store may use the same claim.
+func (k *kube) hintAtStuck(words []string) {
+	if !printsJSON(words) {
+		k.Hint("once a store is Tombstone, for what its pod needs: %v", advice.Run(k.selfCommand("stuck")))
 	}
-
-	for _, f := range found {
-		fmt.Fprintln(k.Out)
-
-		if err := f.show(k.Out); err != nil {
-			return err
-		}
-	}
-
-	return nil
 }

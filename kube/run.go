@@ -35,8 +35,8 @@ Supported commands:
   ` + runnable + `
 ebb exits with the exit code of the command. The name of a pod selects its store.
 
-scale-in replaces a store whose pod the spec keeps. Once the store is Tombstone, ebb
-prints the commands that give the pod new claims. It deletes no claim and no pod itself.
+scale-in replaces a store whose pod the spec keeps. Once the store is Tombstone, stuck
+prints the commands that give the pod new claims. ebb deletes no claim and no pod itself.
 With TiDB Operator 2, ebb only runs the checks, and prints that operator's own way.
 
 Other tasks take these steps on Kubernetes:
@@ -111,7 +111,7 @@ func (k *kube) run(ctx context.Context, args []string) error {
 	case hasFlag(words, "--help"):
 
 	case action == advice.ScaleIn:
-		return k.replace(ctx, v, words, runEbb)
+		return k.replace(v, words, runEbb)
 
 	case action == advice.CancelOffline:
 		if err := k.checkCancellation(v, words); err != nil {
@@ -123,7 +123,9 @@ func (k *kube) run(ctx context.Context, args []string) error {
 			return err
 		}
 
-		return k.printTombstones(ctx, c, words)
+		k.hintAtStuck(words)
+
+		return nil
 	}
 
 	return runEbb(words...)

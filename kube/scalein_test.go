@@ -240,7 +240,7 @@ func TestExtraPodAfterAFailover(t *testing.T) {
 		name:   "still down",
 		edits:  []edit{failover},
 		isDown: true,
-		want:   expectation{code: exitRefused, has: []string{"A failover has added a pod", "scale-in -N 3 --wait"}, lacks: []string{"patch"}},
+		want:   expectation{code: exitRefused, has: []string{"A failover has added a pod", "ebb help process-failure"}, lacks: []string{"patch", "scale-in"}},
 	}, {
 		name:  "recovering",
 		edits: []edit{failover, {"replicas: 4", "replicas: 4, recoverFailover: true"}},
@@ -345,7 +345,8 @@ func TestScaleInReplacesOnlyAStoreThatTheSpecKeeps(t *testing.T) {
 		{name: "alive", flags: "-N basic-tikv-2 --wait", want: started},
 		{name: "dead", flags: "-N 3", dead: []cluster.StoreID{3}, want: started},
 		{name: "removed by the spec", flags: "-N 5", edits: []edit{fourReplicas}, want: refused(exitRefused, "the spec removes pod/basic-tikv-4")},
-		{name: "dead targets", flags: "-N 3", dead: []cluster.StoreID{1, 2, 3}, want: refused(exitRefused, `"replicas":6`)},
+		{name: "dead targets", flags: "-N 3", dead: []cluster.StoreID{1, 3, 5}, want: refused(exitRefused, `"replicas":6`)},
+		{name: "no majority", flags: "-N 3", dead: []cluster.StoreID{1, 2, 3}, want: refused(exitRefused, "no majority").without("started", `"replicas"`)},
 		{name: "targets leave, too", flags: "-N 1,2,3", want: refused(exitRefused, `"replicas":6`)},
 		{name: "host down", flags: "-N 3", edits: []edit{hostDown}, dead: []cluster.StoreID{3}, want: started},
 		{
@@ -371,15 +372,17 @@ func TestScaleInReplacesOnlyAStoreThatTheSpecKeeps(t *testing.T) {
 	}
 }
 
-func TestWaitEndsWithTheCommandsForTheClaimAndThePod(t *testing.T) {
+func TestWaitPrintsNoDeletion(t *testing.T) {
 	installEbb(t, 0)
 
 	w := newFivePods(t)
 	w.setState(3, cluster.Tombstone)
 
-	for _, words := range []string{"scale-in -N basic-tikv-2 --wait", "watch", "scale-in -N 3 --wait -o json"} {
-		w.run(exitDone, "run basic -- "+words, "persistentvolumeclaims/tikv-basic-tikv-2", "pods/basic-tikv-2")
+	for _, words := range []string{"scale-in -N basic-tikv-2 --wait", "watch"} {
+		w.expect("run basic -- "+words, exits(exitDone, "ebb kube stuck -n tidb\n").without("delete"))
 	}
+
+	w.expect("run basic -- scale-in -N 3 --wait -o json", exits(exitDone).without("delete", "hint"))
 }
 
 func TestOperator2ReplacesAnInstanceOnlyAfterTheChecks(t *testing.T) {

@@ -80,7 +80,7 @@ func (k *kube) findOtherOwners(ctx context.Context, v *view, records []cluster.S
 
 	for _, other := range listOptional[tidbCluster](ctx, k, v, c.operator.clusters) {
 		other.operator, other.Namespace = c.operator, c.Namespace
-		if other.instance() == c.instance() || other.rootName() != c.rootName() {
+		if other.Name == c.Name || other.rootName() != c.rootName() {
 			continue
 		}
 

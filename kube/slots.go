@@ -14,6 +14,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -81,6 +82,13 @@ type view struct {
 	// otherStores has the stores of the other TidbClusters that share PD, by the name of their cluster.
 	otherStores map[string][]cluster.StoreID
 
+	// replicas counts the Regions that lack live replicas. It is nil if no store has failed.
+	replicas *loss.Replicas
+
+	// storePods are the TiKV and TiFlash pods of all namespaces. They are read only if a slot is on a lost node.
+	storePods    []*corev1.Pod
+	storePodsErr error
+
 	// unread has an error for each resource type that could not be listed, usually for lack of permission.
 	unread []error
 }
@@ -97,11 +105,6 @@ func (k *kube) readSlots(ctx context.Context, c *tidbCluster) (*view, error) {
 	k.readNodes(ctx, v)
 
 	for _, pod := range members {
-		// Helm and Argo CD can give several clusters the same instance label.
-		if name, _ := c.parsePodName(pod.Name); c.operator == operator1 && name != pod.Name {
-			continue
-		}
-
 		s := v.addSlot(pod.Name, pod.Labels[c.operator.componentLabel])
 		s.pod, s.node = pod, v.nodes[pod.Spec.NodeName]
 	}
@@ -128,9 +131,17 @@ func (k *kube) readSlots(ctx context.Context, c *tidbCluster) (*view, error) {
 	for _, s := range v.slots {
 		s.crash = k.readCrash(ctx, s)
 
-		if s.isTombstone() && s.intent == intentKeep {
+		if s.isTombstone() && (s.intent == intentKeep || s.pod != nil) {
 			s.peersErr = v.checkNoPeers(ctx, s.pd.ID)
 		}
+	}
+
+	if v.pdErr == nil && loss.FailedStores(v.snap) != nil {
+		v.replicas = diagnose.CountReplicas(ctx, v.pd.Client, v.snap)
+	}
+
+	if slices.ContainsFunc(v.slots, (*slot).isOnLostNode) { // both operator versions set this label
+		v.storePods, v.storePodsErr = list[corev1.Pod](ctx, k.inNamespace(""), pods, operator1.componentLabel+" in (tikv,tiflash)")
 	}
 
 	slices.SortStableFunc(v.slots, compareSlots)

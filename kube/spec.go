@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
@@ -24,7 +25,11 @@ const (
 const (
 	scaleInTimeAnnotation   = "tidb.pingcap.com/scale-in-time"
 	replaceVolumeAnnotation = "tidb.pingcap.com/replace-volume"
+	evictionTimeAnnotation  = "evictLeaderBeginTime" // during a rollout
 )
+
+// expiredEviction is a value of evictionTimeAnnotation after which every timeout has passed.
+const expiredEviction = "2000-01-01T00:00:00Z"
 
 // autoRecoveryAnnotation on a TidbCluster lets TiDB Operator 1.x replace a store whose host is down (failure_recovery.go).
 const autoRecoveryAnnotation = "app.kubernetes.io/auto-failure-recovery"
@@ -46,6 +51,12 @@ type componentSpec struct {
 
 	SuspendAction *suspendAction
 
+	Requests, Limits corev1.ResourceList
+
+	Config               any // TOML, or an object
+	ConfigUpdateStrategy string
+	EvictLeaderTimeout   string
+
 	MaxFailoverCount *int
 	RecoverFailover  bool
 	Failover         struct{ RecoverByUID string }
@@ -55,6 +66,7 @@ type componentSpec struct {
 type componentStatus struct {
 	Phase                string
 	VolReplaceInProgress bool
+	StatefulSet          struct{ CurrentRevision, UpdateRevision string }
 
 	// FailureStores are the stores that failed over, by ID. TiDB Operator runs one extra pod for each.
 	FailureStores map[string]failureStore

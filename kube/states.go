@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"ebb/internal/analysis/loss"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -52,7 +53,7 @@ const (
 var states = slices.Concat(statesOfAnySlot, statesOfReplacedPods, statesOfRemovedPods, statesOfKeptPods)
 
 var statesOfAnySlot = []state{
-	{"unknown-store", "", byUnknown, func(s *slot) bool { return s.view.pdErr != nil && (!s.isOnLostNode() || s.intent != intentKeep) }, (*explainer).unknown},
+	{"unknown-store", "", byUnknown, func(s *slot) bool { return s.view.pdErr != nil }, (*explainer).unknown},
 	{"offline-reverted", "is Offline, but the spec keeps the pod", byOperator, (*slot).isSetUpByOperator, (*explainer).offlineReverted},
 	{"migrating", "is being scaled in", byPD, (*slot).isLeaving, (*explainer).migrating},
 	{"external", "has no pod here, but its process is alive", byNobody, func(s *slot) bool { return s.name == "" && s.alive }, nil},
@@ -91,6 +92,9 @@ var statesOfRemovedPods = when(func(s *slot) bool { return s.intent == intentRem
 var statesOfKeptPods = when(func(s *slot) bool { return s.intent == intentKeep }, []state{
 	{"suspended", "TiDB Operator has suspended it", byOperator, func(s *slot) bool { return s.pod == nil && s.isSuspended() }, (*explainer).creating},
 
+	{"claim-deleted", "its claim is being deleted; keep the pod", byPerson,
+		func(s *slot) bool { return s.hasStore() && len(s.heldClaims()) > 0 }, (*explainer).claimDeleted},
+
 	// The store is Tombstone, so the pod needs new claims.
 	{"tombstone-instance", "is Tombstone, but the spec keeps the pod", byPerson,
 		func(s *slot) bool { return s.hasClaimsOfTombstone() && s.instance != nil }, (*explainer).tombstoneInstance},
@@ -114,6 +118,9 @@ var statesOfKeptPods = when(func(s *slot) bool { return s.intent == intentKeep }
 		func(s *slot) bool { return s.isOnLostNode() && s.isUp() }, (*explainer).kubeletSilent},
 	{"volume-stranded", "its volume is on a lost node", byPerson, (*slot).cannotReachVolume, (*explainer).volumeStranded},
 	{"node-lost", "its node is lost", byPerson, (*slot).isOnLostNode, (*explainer).nodeLost},
+	{"zone-without-node", "the zone of its volume has no node", byPerson,
+		func(s *slot) bool { return s.schedulerMessage() != "" && s.findClaimWithoutZone() != nil }, (*explainer).zoneWithoutNode},
+	{"outdated-revision", "fails with settings that the spec no longer has", byPerson, (*slot).failsWithOldRevision, (*explainer).outdatedRevision},
 	{"unschedulable", "", byPerson, (*slot).isUnschedulable, (*explainer).unschedulable},
 
 	// The process does not start.
@@ -121,7 +128,9 @@ var statesOfKeptPods = when(func(s *slot) bool { return s.intent == intentKeep }
 	{"joining", "the pod has not registered a new store yet", byTime, func(s *slot) bool { return s.crash.isDuplicateAddress() && s.isTombstone() }, (*explainer).starting},
 	{"crashing", "", byPerson, func(s *slot) bool { return s.crash != nil }, (*explainer).crashing},
 	{"not-starting", "", byPerson, (*slot).isStartOverdue, (*explainer).notStarting},
-	{"restarting", "", byTime, (*slot).isDead, (*explainer).starting},
+	{"joining", "its store has sent no heartbeat yet", byTime, func(s *slot) bool { return s.hasStore() && s.pd.Unheard() }, (*explainer).starting},
+	{"restarting", "", byTime, func(s *slot) bool { return s.isDead() && (s.isRestarting() || s.isContainerRestarting()) }, (*explainer).starting},
+	{"silent", "", byTime, (*slot).isDead, (*explainer).silentStore},
 	{"joining", "the pod has not registered a new store yet", byTime, func(s *slot) bool { return !s.hasStore() }, (*explainer).starting},
 
 	// The store is Up.
@@ -177,6 +186,25 @@ func (s *slot) isTerminationOverdue() bool {
 
 func (s *slot) isRestarting() bool {
 	return s.isTerminating() || s.pod.Status.Phase == corev1.PodPending
+}
+
+// isContainerRestarting reports whether the store's container is not running, or has started since the last heartbeat.
+func (s *slot) isContainerRestarting() bool {
+	c := s.storeContainer()
+	return c != nil && (c.State.Running == nil || c.State.Running.StartedAt.After(s.pd.LastHeartbeat))
+}
+
+// lostNodeName returns the lost node of the pod or of its volume, or "".
+func (s *slot) lostNodeName() string {
+	if s.isOnLostNode() {
+		return s.pod.Spec.NodeName
+	}
+
+	if c := s.findStrandedClaim(); c != nil {
+		return strings.Join(c.hosts, ", ")
+	}
+
+	return ""
 }
 
 // schedulerMessage returns why the scheduler has found no node for the pod, or "".
@@ -373,7 +401,25 @@ func (v *view) maxReplicas() int {
 	return v.snap.Replication.MaxReplicas
 }
 
-// findComing returns the wanted slots of a component that will have a new store once their pods run.
+// findComing returns the wanted slots of a component that will have a new store once their pods run. A store registers
+// with PD some time before its first heartbeat.
 func (v *view) findComing(component string) []*slot {
-	return lists.Where(v.slotsOf(component), func(s *slot) bool { return s.intent == intentKeep && !s.hasStore() })
+	return lists.Where(v.slotsOf(component), func(s *slot) bool {
+		isJoining := s.isDead() && s.pd.RegionCount == 0 && s.pod != nil && !s.isOnLostNode() &&
+			(s.pd.Unheard() || time.Since(s.pod.CreationTimestamp.Time) < startTimeout)
+
+		return s.intent == intentKeep && (!s.hasStore() || isJoining)
+	})
+}
+
+// mayLackMajority reports whether the data of the failed stores may be needed to restore a majority.
+func (v *view) mayLackMajority() bool {
+	if !v.replicas.IsLacking() {
+		return false
+	}
+
+	isMinority := func(g loss.ReplicaGroup) bool { return g.Live < cluster.Majority(g.Wanted) }
+	isUncounted := v.replicas.Groups == nil && v.replicas.LackingAtMost > 0 && len(v.replicas.FailedStores) > 1
+
+	return v.replicas.HasOutage() || isUncounted || slices.ContainsFunc(v.replicas.Groups, isMinority)
 }

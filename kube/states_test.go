@@ -4,16 +4,20 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"ebb/internal/analysis/diagnose"
 	result "ebb/internal/analysis/finding"
+	"ebb/internal/analysis/liveness"
+	"ebb/internal/analysis/loss"
 	"ebb/pdclient/cluster"
 )
 
@@ -25,18 +29,31 @@ func allInputs(yield func(inputs) bool) {
 		{tikv, tiflash},
 		{"keeps", "removes", "replace-volume", "automatic recovery", "failover", "failover recovery", "instance", "deleted instance"},
 		{"absent", "unschedulable", "pending", "running", "mislabelled", "just started", "terminating", "evicting",
-			"duplicated store address", "store is tombstone", "unreadable log", "empty log", "termination overdue"},
-		{"Ready", silent, deleted},
-		{"none", "old", "stranded", "deferred", "shared", "new", "unbound", "terminating", "mixed", "unreadable"},
+			"duplicated store address", "store is tombstone", "unreadable log", "empty log", "termination overdue",
+			"cluster ID mismatch", "Corruption", "out of memory", "outdated revision", "awaits a rollout", "first failure"},
+		{"Ready", silent, deleted, "shut down", "unreadable"},
+		{"none", "old", "stranded", "zonal", "deferred", "shared", "new", "unbound", "terminating", "mixed", "unreadable"},
 		{"none", "Up", "just silent", "dead", "Offline", "Tombstone", "Tombstone with peers"},
-		{"healthy", "changed", "paused", "suspended", "too few stores", "a pod is on its way"},
+		{"healthy", "changed", "paused", "suspended", "too few stores", "a pod is on its way",
+			"unreadable PD", "no majority", "live neighbor", "neighbor with a deleted claim", "neighbor of another cluster", "unreadable neighbors"},
 	}
 
 	for picked := range product(choices) {
-		if !yield(inputs{picked[0], picked[1], picked[2], picked[3], picked[4], picked[5], picked[6]}) {
+		in := inputs{picked[0], picked[1], picked[2], picked[3], picked[4], picked[5], picked[6]}
+		if !in.isRedundant() && !yield(in) {
 			return
 		}
 	}
+}
+
+// isRedundant reports whether other inputs give the same slot, or differ only in what the table reads independently.
+func (in inputs) isRedundant() bool {
+	hasNode := in.pod != "absent" && in.pod != "unschedulable"
+	isAboutNeighbors := strings.Contains(in.cluster, "neighbor") || in.cluster == "no majority"
+
+	return !hasNode && in.node != "Ready" ||
+		isAboutNeighbors && in.spec != "keeps" && in.spec != "instance" ||
+		in.component == tiflash && in.spec != "keeps" && in.spec != "removes"
 }
 
 // product returns each combination of one value from each list.
@@ -80,12 +97,20 @@ func (in inputs) build() *slot {
 			inputs{pod: "running", node: "Ready", claims: "old", store: "dead"}.fill(s)
 		case isMissing && (ordinal == 2 || in.component == tiflash):
 			inputs{pod: "unschedulable", claims: "unbound", store: "none"}.fill(s)
+		case ordinal == 2 && in.cluster == "neighbor with a deleted claim":
+			inputs{pod: "running", node: in.node, claims: "terminating", store: "dead"}.fill(s)
 		default:
 			inputs{pod: "running", node: "Ready", claims: "old", store: "Up"}.fill(s)
+		}
+
+		isNeighbor := ordinal == 2 && (in.cluster == "live neighbor" || in.cluster == "neighbor with a deleted claim")
+		if ordinal < 3 && !isNeighbor && s.pod.Spec.NodeName != "" {
+			s.pod.Spec.NodeName = "elsewhere"
 		}
 	}
 
 	in.editCluster(v, v.slots[3])
+	in.editView(v)
 
 	return v.slots[3]
 }
@@ -124,6 +149,26 @@ func (in inputs) editCluster(v *view, last *slot) {
 
 	if in.spec == "deleted instance" {
 		last.intent = intentRemove
+	}
+}
+
+func (in inputs) editView(v *view) {
+	if in.node == "unreadable" {
+		v.nodes, v.hasUnreadVolumes = nil, true
+	}
+
+	switch in.cluster {
+	case "unreadable PD":
+		v.snap, v.pdErr = nil, errors.New("no response")
+		for _, s := range v.slots {
+			s.pd, s.alive, s.peersErr = nil, false, nil
+		}
+	case "no majority":
+		v.replicas = &loss.Replicas{Lacking: 1, NoMajority: new(1)}
+	case "neighbor of another cluster":
+		v.storePods = []*corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Namespace: "other", Name: "basic-tikv-0"}, Spec: corev1.PodSpec{NodeName: "worker"}}}
+	case "unreadable neighbors":
+		v.storePodsErr = errors.New("forbidden")
 	}
 }
 
@@ -169,6 +214,7 @@ func (in inputs) fillPod(s *slot) {
 	longAgo := metav1.NewTime(time.Now().Add(-24 * time.Hour))
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: s.name, UID: "pod-uid", CreationTimestamp: longAgo}}
 	pod.Labels, pod.Annotations = map[string]string{storeIDLabel: fmt.Sprint(s.ordinal() + 1)}, map[string]string{}
+	pod.Spec.Containers = []corev1.Container{{Name: s.component}}
 	pod.Spec.NodeName, pod.Status.Phase = "worker", corev1.PodRunning
 	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
 	s.pod = pod
@@ -195,8 +241,16 @@ func (in inputs) fillPod(s *slot) {
 	case "evicting":
 		pod.Annotations[scaleInTimeAnnotation] = time.Now().Format(time.RFC3339)
 		s.view.snap.EvictLeader = []cluster.StoreID{4}
-	case "duplicated store address", "store is tombstone":
-		s.crash = &crash{container: new(corev1.ContainerStatus), fatal: in.pod}
+	case "duplicated store address", "store is tombstone", "cluster ID mismatch", "Corruption":
+		s.crash = &crash{container: new(corev1.ContainerStatus), process: liveness.Process{LastError: in.pod}}
+	case "out of memory", "outdated revision", "awaits a rollout":
+		s.crash = &crash{container: new(corev1.ContainerStatus), process: liveness.Process{OutOfMemory: true}}
+		pod.Labels[appsv1.StatefulSetRevisionLabel] = in.pod
+
+		_, status := s.view.cluster.component(s.component)
+		status.StatefulSet.CurrentRevision, status.StatefulSet.UpdateRevision = "awaits a rollout", "out of memory"
+	case "first failure":
+		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{Terminated: new(corev1.ContainerStateTerminated)}}}
 	case "termination overdue":
 		pod.DeletionTimestamp = &longAgo
 	case "empty log":
@@ -209,8 +263,12 @@ func (in inputs) fillPod(s *slot) {
 		s.crash = nil
 	}
 
-	if status, exists := map[string]corev1.ConditionStatus{"Ready": corev1.ConditionTrue, silent: corev1.ConditionUnknown}[in.node]; exists {
+	if status, exists := map[string]corev1.ConditionStatus{"Ready": corev1.ConditionTrue, silent: corev1.ConditionUnknown, "shut down": corev1.ConditionUnknown}[in.node]; exists {
 		s.node = &corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: status}}}}
+	}
+
+	if in.node == "shut down" {
+		s.node.Spec.Taints = []corev1.Taint{{Key: taintShutdown}}
 	}
 }
 
@@ -230,6 +288,9 @@ func (in inputs) fillClaims(s *slot) {
 		add(old)
 	case "stranded":
 		add(old).isStranded = true
+	case "zonal":
+		c := add(old)
+		c.isStranded, c.zone = true, "zone=z1"
 	case "deferred":
 		add(old).Annotations = map[string]string{deferDeletingAnnotation: "2020-01-01T00:00:00Z"}
 	case "shared":
@@ -250,22 +311,71 @@ func (in inputs) fillClaims(s *slot) {
 
 // mayLoseClaims reports whether the claims provably have the data of a Tombstone store without peers, and no other user.
 func (in inputs) mayLoseClaims() bool {
-	isOld := slices.Contains([]string{"old", "stranded", "deferred"}, in.claims)
+	isOld := slices.Contains([]string{"old", "stranded", "zonal", "deferred"}, in.claims)
 	isRejected := in.pod == "store is tombstone" && slices.Contains([]string{"new", "mixed"}, in.claims)
 
-	cannotStart := in.claims == "stranded" && in.node != "Ready"
-	mayBeNewStore := in.pod == "duplicated store address" ||
-		!cannotStart && slices.Contains([]string{"unreadable log", "empty log", "just started"}, in.pod)
+	cannotStart := in.claims == "stranded" && in.isOnLostNode()
+	mayBeStarting := slices.Contains([]string{
+		"unreadable log", "empty log", "just started", "pending", "first failure", "out of memory", "outdated revision", "awaits a rollout",
+	}, in.pod)
+	mayBeOtherStore := in.pod == "duplicated store address" || in.pod == "cluster ID mismatch" || !cannotStart && mayBeStarting
 
-	return in.store == "Tombstone" && (isOld || isRejected) && !mayBeNewStore
+	return in.isReadable() && in.store == "Tombstone" && (isOld || isRejected) && !mayBeOtherStore
+}
+
+func (in inputs) isReadable() bool { return in.cluster != "unreadable PD" && in.claims != "unreadable" }
+
+func (in inputs) isOnLostNode() bool { return in.node != "Ready" && in.node != "unreadable" }
+
+// mayEndPod reports whether the end of the pod stops no live store, and deletes no claim that can have needed data.
+func (in inputs) mayEndPod() bool {
+	isUnneeded := in.store == "Tombstone" && in.pod != "cluster ID mismatch"
+	keepsClaim := in.claims != "terminating" || in.pod == "unschedulable"
+
+	return in.isReadable() && in.store != "Up" && in.store != "Offline" && (keepsClaim || isUnneeded)
+}
+
+// findHarm returns what the advice can destroy, or "". The advice has the texts and the commands.
+func (in inputs) findHarm(advice string) string {
+	has := func(texts ...string) bool {
+		return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(advice, text) })
+	}
+
+	isInCluster := in.store == "dead" || in.store == "just silent"
+	endsPod := has("/pods/", "patch pod", "delete the pod;", "delete the pod,", "can be force-deleted")
+	endsNode := has("taint nodes", "power off", "verify that the machine")
+
+	switch {
+	case has("persistentvolumeclaims/", "--wait=false", "delete the claim") && !in.mayLoseClaims():
+		return "it deletes a claim that can have needed data"
+	case (endsPod || endsNode) && !in.mayEndPod():
+		return "it ends a pod with a live store, or with a deleted claim"
+	case has("gracePeriodSeconds") && isInCluster && (in.node != "shut down" || in.cluster == "live neighbor"):
+		return "it starts a second process on a volume"
+	case endsNode && strings.Contains(in.cluster, "neighbor"):
+		return "it ends a node that another store may need"
+	case has("restarts every pod") && (in.claims == "terminating" || in.cluster == "neighbor with a deleted claim"):
+		return "its rollout ends a pod with a deleted claim"
+	case has("delete --raw", "taint nodes", "--wait=false") && !has("only now"):
+		return "it does not say that the commands are for now"
+	case has("replace the store") && in.cluster == "no majority":
+		return "it replaces a store that Regions may need"
+	}
+
+	return ""
 }
 
 // expectedResult returns the result that the inputs must have, or "any".
 func (in inputs) expectedResult() string {
 	isOrdinary := in.spec == "keeps" && in.node == "Ready" && in.claims == "old" && in.cluster == "healthy"
-	isLost := in.spec == "keeps" && in.store == "dead" && in.cluster != "suspended"
+	isLost := in.spec == "keeps" && in.store == "dead" && in.cluster != "suspended" && in.claims != "unreadable" && !strings.Contains(in.cluster, "neighbor")
+	isHeld := in.claims == "terminating" && in.pod != "absent" && in.pod != "unschedulable"
 
 	switch {
+	case in.cluster == "unreadable PD":
+		return inconclusive
+	case in.spec == "keeps" && isHeld && (in.store == "Up" || in.store == "dead"):
+		return stuck
 	case isOrdinary && in.pod == "running" && in.store == "Up":
 		return ""
 	case in.spec == "removes" && in.pod == "absent" && (in.store == "none" || in.store == "Tombstone"):
@@ -274,7 +384,7 @@ func (in inputs) expectedResult() string {
 		return waiting
 	case isOrdinary && in.store == "Offline":
 		return waiting
-	case isLost && (in.pod == "unschedulable" || in.pod != "absent" && in.node != "Ready"):
+	case isLost && (in.pod == "unschedulable" || in.pod != "absent" && in.isOnLostNode()):
 		return stuck
 	case in.spec == "keeps" && in.mayLoseClaims() && in.claims != "deferred":
 		return stuck
@@ -283,13 +393,30 @@ func (in inputs) expectedResult() string {
 	return "any"
 }
 
+func TestDocumentListsEveryState(t *testing.T) {
+	document, err := os.ReadFile("../docs/kubernetes.md")
+	check(t, err)
+
+	for _, row := range append(slices.Clone(states), unknownState) {
+		if !strings.Contains(string(document), "\n| `"+row.name+"` |") {
+			t.Errorf("docs/kubernetes.md lacks the state %s", row.name)
+		}
+	}
+}
+
 func TestEveryCombinationOfInputs(t *testing.T) {
 	t.Parallel()
 
 	k := &kube{self: "ebb kube", kubectl: "kubectl", namespace: "tidb"}
-	isReached := map[string]bool{"unknown-store": true, "external": true, "queued": true} // they need another cluster
+	isReached := map[string]bool{"external": true, "queued": true} // they need another cluster
+
+	count := 0
 
 	for in := range allInputs {
+		if count++; testing.Short() && count%7 != 0 {
+			continue
+		}
+
 		if in.pod == "absent" && in.store == "none" && strings.HasSuffix(in.spec, "instance") {
 			continue // nothing names the slot
 		}
@@ -302,12 +429,16 @@ func TestEveryCombinationOfInputs(t *testing.T) {
 			f = &finding{Summary: "nothing"}
 		}
 
-		var commands string
+		var commands, texts string
 		for _, step := range f.Remediations {
-			commands += step.Command + "\n"
+			commands, texts = commands+step.Command+"\n", texts+step.Text+"\n"
 		}
 
-		var violation string
+		if s.pod != nil {
+			texts += s.checkForceDeletion().Summary
+		}
+
+		violation := in.findHarm(texts + commands)
 
 		switch want := in.expectedResult(); {
 		case classify(s) == &unknownState:
@@ -316,8 +447,6 @@ func TestEveryCombinationOfInputs(t *testing.T) {
 			violation = "it has no summary, or no way forward"
 		case want != "any" && f.Result != want:
 			violation = fmt.Sprintf("the result is not %q", want)
-		case (strings.Contains(commands, "persistentvolumeclaims/") || strings.Contains(commands, "--wait=false")) && !in.mayLoseClaims():
-			violation = "it deletes a claim that can have needed data"
 		case strings.Count(commands, "delete --raw") != strings.Count(commands, `-uid"}`), strings.Contains(commands, "delete pod"):
 			violation = "a deletion has no precondition"
 		case in.cluster == "a pod is on its way" && strings.Contains(commands, `"replicas"`):

@@ -91,7 +91,7 @@ hint: for the causes and the next steps: ebb kube stuck -n tidb
 
 	w.pd.Stop(0)
 	w.run(exitUnreachable, "display basic", "basic-tikv-0   worker-2", "ebb: ")
-	w.run(exitInconclusive, "check basic-tikv-0", "but may still be up", "PD: could not be read")
+	w.run(exitInconclusive, "check basic-tikv-0", "keep the claims", "PD: could not be read")
 	w.run(exitInconclusive, "stuck", "Cannot determine whether a store of basic is stuck")
 }
 
@@ -159,10 +159,10 @@ func TestCheck(t *testing.T) {
 		{"the person is not known", []edit{outOfService, taintedBy("kube-controller-manager")}, exits(exitDone, "it has the taint")},
 		{"ended when it was deleted", []edit{ended("02:01:00"), deleted}, exits(exitDone, "all containers have terminated")},
 
-		{"the node works", []edit{works, movable}, exits(exitRefused, "deleted normally").without("gracePeriodSeconds")},
-		{"the kubelet reports trouble", []edit{{"status: Unknown", `status: "False"`}}, exits(exitRefused, "deleted normally")},
-		{"shut down, and back", []edit{shutDown, works}, exits(exitRefused, "kubelet of worker-2 is healthy")},
-		{"said to be off, and working", []edit{outOfService, works}, exits(exitRefused, "kubelet of worker-2 is healthy")},
+		{"the node works", []edit{works, movable}, exits(exitRefused, "is reporting").without("gracePeriodSeconds")},
+		{"the kubelet reports trouble", []edit{{"status: Unknown", `status: "False"`}}, exits(exitRefused, "is reporting")},
+		{"shut down, and back", []edit{shutDown, works}, exits(exitRefused, "kubelet of worker-2 is reporting")},
+		{"said to be off, and working", []edit{outOfService, works}, exits(exitRefused, "kubelet of worker-2 is reporting")},
 
 		{"both are silent", []edit{movable}, exits(exitInconclusive, "but may still be up", "power off").without("gracePeriodSeconds")},
 		{"silent with a local volume", nil,

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/analysis/loss"
 	"ebb/internal/x/lists"
 	"ebb/pdclient"
 )
@@ -28,7 +30,8 @@ reads its storage, if the storage is S3.`,
 }
 
 func (k *kube) stuck(ctx context.Context, _ []string) error {
-	found, errs := k.findStuck(ctx)
+	replicas := make(map[string]*loss.Replicas)
+	found, errs := k.findStuck(ctx, replicas)
 
 	for _, err := range errs {
 		if errors.As(err, new(*failure)) || ctx.Err() != nil {
@@ -48,7 +51,7 @@ func (k *kube) stuck(ctx context.Context, _ []string) error {
 		return slices.Index(order, a.Result) - slices.Index(order, b.Result)
 	})
 
-	if err := k.printFindings(found); err != nil || len(found) == 0 {
+	if err := k.printFindings(found, replicas); err != nil || len(found) == 0 {
 		return err
 	}
 
@@ -56,8 +59,8 @@ func (k *kube) stuck(ctx context.Context, _ []string) error {
 }
 
 // findStuck returns a finding for each object and the error of each read. Both slices can contain nil
-// elements.
-func (k *kube) findStuck(ctx context.Context) (found []*finding, errs []error) {
+// elements. It adds the clusters whose Regions lack replicas to replicas.
+func (k *kube) findStuck(ctx context.Context, replicas map[string]*loss.Replicas) (found []*finding, errs []error) {
 	backups, backupErr := k.readBackups(ctx, backupLabel)
 	restores, restoreErr := k.readBackups(ctx, restoreLabel)
 	clusters, clusterErr := k.clusters(ctx)
@@ -77,7 +80,7 @@ func (k *kube) findStuck(ctx context.Context) (found []*finding, errs []error) {
 	}
 
 	for _, c := range clusters {
-		more, err := k.explainCluster(ctx, c)
+		more, err := k.explainCluster(ctx, c, replicas)
 		found, errs = append(found, more...), append(errs, err)
 	}
 
@@ -85,15 +88,20 @@ func (k *kube) findStuck(ctx context.Context) (found []*finding, errs []error) {
 }
 
 // explainCluster returns the findings for the slots of a cluster. The slice can contain nil elements.
-func (k *kube) explainCluster(ctx context.Context, c *tidbCluster) (found []*finding, err error) {
+func (k *kube) explainCluster(ctx context.Context, c *tidbCluster, replicas map[string]*loss.Replicas) (found []*finding, err error) {
 	v, err := k.readSlots(ctx, c)
 	defer v.pd.close()
+
+	if v.replicas.IsLacking() {
+		replicas[c.Name] = v.replicas
+	}
 
 	switch {
 	case err != nil:
 		return nil, err
 	case v.pdErr != nil:
-		return []*finding{newFinding(c).conclude(inconclusive, "Cannot determine whether a store of %s is stuck: %v.", c.Name, v.pdErr)}, nil
+		f := newFinding(c).conclude(inconclusive, "Cannot determine whether a store of %s is stuck: %v.", c.Name, v.pdErr)
+		return []*finding{f.advise(keepUntilPDIsRead+", check again", k.selfCommand("stuck"))}, nil
 	case v.specErr != nil:
 		return nil, v.specErr
 	case v.hasPausedScaleIn && v.nextRemoval() == nil: // no slot shows it
@@ -103,18 +111,24 @@ func (k *kube) explainCluster(ctx context.Context, c *tidbCluster) (found []*fin
 
 	k.diagnose(ctx, v, pdclient.Sleep)
 
-	return append(found, lists.Map(v.slots, k.explain)...), nil
+	return append(found, lists.Map(v.slots, k.explain)...), v.claimsErr
 }
 
 // stuckDocument is the JSON output of stuck.
 type stuckDocument struct {
-	Namespace string     `json:"namespace"`
-	Findings  []*finding `json:"findings"`
+	Namespace string `json:"namespace"`
+	// Replicas has the clusters whose Regions lack live replicas, by name.
+	Replicas map[string]*loss.Replicas `json:"replicas,omitempty"`
+	Findings []*finding                `json:"findings"`
 }
 
-func (k *kube) printFindings(found []*finding) error {
+func (k *kube) printFindings(found []*finding, replicas map[string]*loss.Replicas) error {
 	if k.format == "json" {
-		return printJSON(k.Out, "kube-stuck", stuckDocument{Namespace: k.namespace, Findings: found})
+		return printJSON(k.Out, "kube-stuck", stuckDocument{Namespace: k.namespace, Replicas: replicas, Findings: found})
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(replicas)) {
+		k.printReplicas(name, replicas[name])
 	}
 
 	if len(found) == 0 {
