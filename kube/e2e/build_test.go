@@ -12,6 +12,9 @@ import (
 // operatorModule is the release of TiDB Operator that the tests run.
 const operatorModule = "github.com/pingcap/tidb-operator@v1.6.6"
 
+// quickBuild compiles Kubernetes and TiDB Operator without optimizations, which the tests do not need.
+var quickBuild = []string{"build", "-gcflags=all=-N -l -dwarf=false", "-gcflags=std=", "-ldflags=-s -w"}
+
 // build builds all programs into the directory of this run. It relies on Go's build cache, because
 // Kubernetes has about 2,000 packages and TiDB Operator 700.
 func (b *harness) build(ctx context.Context) error {
@@ -22,7 +25,11 @@ func (b *harness) build(ctx context.Context) error {
 		{"..", ".", "ebb-kube"},
 		{".", "./kubernetes", "kubectl"},
 	} {
-		if err := b.runGo(ctx, program.dir, "build", "-ldflags=-s -w", "-o", filepath.Join(b.dir, program.name), program.pkg); err != nil {
+		flags := []string{"build", "-ldflags=-s -w"}
+		if program.name == "kubectl" {
+			flags = quickBuild
+		}
+		if err := b.runGo(ctx, program.dir, append(flags, "-o", filepath.Join(b.dir, program.name), program.pkg)...); err != nil {
 			return err
 		}
 	}
@@ -52,7 +59,7 @@ func (b *harness) buildOperator(ctx context.Context) error {
 	}
 	source := strings.TrimSpace(r.out)
 	b.env = append(b.env, "OPERATOR="+source)
-	return b.runGo(ctx, source, "build", "-ldflags=-s -w", "-mod=mod", "-modfile="+filepath.Join(b.dir, "operator.mod"), "-o", b.dir, "./cmd/controller-manager", "./cmd/backup-manager")
+	return b.runGo(ctx, source, append(quickBuild, "-mod=mod", "-modfile="+filepath.Join(b.dir, "operator.mod"), "-o", b.dir, "./cmd/controller-manager", "./cmd/backup-manager")...)
 }
 
 func (b *harness) runGo(ctx context.Context, dir string, args ...string) error {

@@ -147,10 +147,8 @@ func (k *kubelet) sync(ctx context.Context) error {
 		case !alive[pod.Spec.NodeName]:
 		case pod.DeletionTimestamp != nil && isManaged:
 			err = errors.Join(c.stopStore(ctx, pod.Name), k.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, *metav1.NewDeleteOptions(0)))
-		case pod.Status.Phase == corev1.PodPending && isManaged:
-			if err = k.startStore(ctx, c, pod); err == nil {
-				err = k.launch(ctx, pod)
-			}
+		case isManaged && (pod.Status.Phase == corev1.PodPending || isCrashing(pod) || c.lacksMemory(pod)):
+			err = k.runStore(ctx, c, pod)
 		case pod.DeletionTimestamp != nil:
 			err = k.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, *metav1.NewDeleteOptions(0))
 		case pod.Status.Phase == corev1.PodPending:
@@ -242,16 +240,19 @@ func (k *kubelet) log(namespace, pod string) string {
 
 // report writes the state of a pod and of its only container.
 func (k *kubelet) report(ctx context.Context, pod *corev1.Pod, phase corev1.PodPhase, state corev1.ContainerState) error {
+	return k.reportStatus(ctx, pod, phase, corev1.ContainerStatus{State: state})
+}
+
+func (k *kubelet) reportStatus(ctx context.Context, pod *corev1.Pod, phase corev1.PodPhase, status corev1.ContainerStatus) error {
 	ready := corev1.ConditionFalse
-	if state.Running != nil {
+	if status.State.Running != nil {
 		ready = corev1.ConditionTrue
 	}
+	status.Name, status.Image, status.Ready = pod.Spec.Containers[0].Name, pod.Spec.Containers[0].Image, ready == corev1.ConditionTrue
 	patch, err := json.Marshal(map[string]any{"status": corev1.PodStatus{
-		Phase:      phase,
-		Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: ready}, {Type: corev1.ContainersReady, Status: ready}},
-		ContainerStatuses: []corev1.ContainerStatus{{
-			Name: pod.Spec.Containers[0].Name, Image: pod.Spec.Containers[0].Image, Ready: state.Running != nil, State: state,
-		}},
+		Phase:             phase,
+		Conditions:        []corev1.PodCondition{{Type: corev1.PodReady, Status: ready}, {Type: corev1.ContainersReady, Status: ready}},
+		ContainerStatuses: []corev1.ContainerStatus{status},
 	}})
 	if err != nil {
 		return err

@@ -75,8 +75,8 @@ func (b *harness) startControlPlane(ctx context.Context) error {
 // build the cluster "basic".
 func (b *harness) startOperator(ctx context.Context) error {
 	b.env = append(b.env, "NAMESPACE=managed")
-	return b.start(ctx, "controller-manager", "-cluster-scoped=false", "-resync-duration=2s", "-tikv-failover-period=5s",
-		"-tidb-backup-manager-image=backup-manager")
+	return b.start(ctx, "controller-manager", "-cluster-scoped=false", "-cluster-permission-pv", "-resync-duration=2s",
+		"-tikv-failover-period=5s", "-tidb-backup-manager-image=backup-manager")
 }
 
 // freePorts returns free ports of 127.0.0.1.

@@ -29,6 +29,8 @@ type managedCluster struct {
 	// stores has the last store of each pod, and disks the store on each claim.
 	stores map[string]string
 	disks  map[types.UID]string
+	// hungryPod is a pod whose store needs 2 GiB of memory.
+	hungryPod string
 }
 
 // startManagedCluster starts a cluster with two spare nodes. tikvFields are further fields of spec.tikv.

@@ -224,7 +224,12 @@ func (c *managedCluster) testCancelledReplacement(t *testing.T) {
 func (c *managedCluster) testReplacement(t *testing.T) {
 	c.setRate(t, 600)
 
-	out := ebb(t, 0, "run shop -n managed -- scale-in --wait --yes -N "+c.pod(2)).out
+	waited := ebb(t, 0, "run shop -n managed -- scale-in --wait --yes -N "+c.pod(2))
+	if strings.Contains(waited.out, "kubectl") || !strings.Contains(waited.errs, "ebb kube stuck") {
+		t.Error("the wait prints a command of kubectl, or does not name stuck")
+	}
+
+	out := ebb(t, 3, "stuck -n managed").out
 	commands := []string{command(t, out, "echo", "persistentvolumeclaims"), command(t, out, "echo", "pods")}
 
 	must(t, commands[0])
