@@ -10,7 +10,6 @@ package operators
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 
@@ -53,13 +52,13 @@ const StateUnknown = "unknown"
 func RemovedStores(stats *cluster.RegionStats, stores []cluster.Store) (gone []RemovedStore) {
 	index := cluster.IndexStores(stores)
 
-	for _, id := range slices.Sorted(maps.Keys(stats.PeerCount)) {
+	for _, id := range stats.StoresWithPeers() {
 		g := RemovedStore{ID: id, State: StateUnknown, Peers: stats.PeerCount[id]}
 		if s := index[id]; s != nil {
 			g.State, g.Address = s.StateName, s.Address
 		}
 
-		if id != 0 && g.Peers > 0 && index[id].Gone() {
+		if index[id].Gone() {
 			gone = append(gone, g)
 		}
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -243,4 +244,9 @@ func (o *Operator) MovesLeaderOnly() bool {
 	return slices.Contains(o.Kinds, "leader") && !slices.ContainsFunc(o.Kinds, func(kind string) bool {
 		return slices.Contains([]string{"region", "merge", "split", "replica"}, kind)
 	})
+}
+
+// StoresWithPeers returns the stores on which PD counts peers, sorted by ID. They can be Tombstone, or unknown to PD.
+func (s *RegionStats) StoresWithPeers() []StoreID {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.PeerCount)), func(id StoreID) bool { return id == 0 || s.PeerCount[id] == 0 })
 }

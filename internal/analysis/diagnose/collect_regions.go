@@ -12,7 +12,6 @@ import (
 	"ebb/internal/analysis/placement"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
-	"ebb/operators"
 	"ebb/pdclient/cluster"
 )
 
@@ -249,7 +248,7 @@ func (c *collector) finishReplicaCount() *loss.Replicas {
 	}
 
 	// The Regions of removed stores are not read.
-	hasOrphans := operators.RemovedStores(&c.Stats, c.Stores) != nil
+	hasOrphans := slices.ContainsFunc(c.Stats.StoresWithPeers(), func(id cluster.StoreID) bool { return c.Store(id).Gone() })
 	isUnprobed := func(s cluster.Store) bool { return s.CanHang(c.ReadAt) && !s.IsWriteProbed }
 
 	count := c.replicas.Result()

@@ -3,7 +3,6 @@ package diagnose
 import (
 	"slices"
 
-	"ebb/operators"
 	"ebb/pdclient/cluster"
 )
 
@@ -18,9 +17,7 @@ func checkUnjoinedNodes(a *analyzer) {
 		a.skip("PD was restored, and may still lack stores")
 	default:
 		hasUnlisted := slices.ContainsFunc(a.all, func(s *cluster.Store) bool { return !s.Gone() && a.topologyNode(s) == nil })
-		hasForgotten := slices.ContainsFunc(operators.RemovedStores(&a.Stats, a.Stores), func(g operators.RemovedStore) bool {
-			return g.State == operators.StateUnknown
-		})
+		hasForgotten := slices.ContainsFunc(a.Stats.StoresWithPeers(), func(id cluster.StoreID) bool { return a.Store(id) == nil })
 
 		for _, n := range a.Unjoined {
 			if (hasUnlisted || hasForgotten) && n.Process.FatalLine() == "" { // it can be that store, which another cause reports

@@ -21,6 +21,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -86,7 +87,7 @@ func run(since string) error {
 
 // output runs a command, and returns its standard output.
 func output(name string, args ...string) (string, error) {
-	cmd := exec.Command(name, args...)
+	cmd := exec.CommandContext(context.Background(), name, args...)
 	cmd.Stderr = os.Stderr
 
 	out, err := cmd.Output()
@@ -143,7 +144,7 @@ func runTests(packages []*testPackage) error {
 func (p *testPackage) runTests() error {
 	names := slices.Sorted(maps.Keys(p.selected))
 
-	cmd := exec.Command("go", "test", "-C", p.dir, "-json", "-vet=off", "-short", "-parallel=12")
+	cmd := exec.CommandContext(context.Background(), "go", "test", "-C", p.dir, "-json", "-vet=off", "-short", "-parallel=12")
 	if !p.isWhole {
 		cmd.Args = append(cmd.Args, "-run", formatPattern(names))
 	}
