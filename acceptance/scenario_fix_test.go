@@ -173,7 +173,7 @@ func TestRebuildChecksStart(t *testing.T) {
 		sed -i 's/^end-point-recursion-limit/unknown-key/' ` + tikvConfig + `
 		install -o tidb /data/tikv-20160/db/CURRENT /data/tikv-20160` + oldWAL)
 	c.run("%s --dry-run", rebuild)
-	h.run("rm -r /nvme/raft")
+	h.run("rm -r /nvme/raft; chown tidb: /nvme")
 	c.run("%s --dry-run", rebuild)
 
 	h.run(`printf '[security.encryption]\ndata-encryption-method = "aes128-ctr"\nmaster-key = {type = "file", path = "/key"}\n' >>` + tikvConfig)
