@@ -172,7 +172,7 @@ type wireStore struct {
 
 // mixedLatency is a value in microseconds that TiKV adds to the mean for each latency that it
 // measures (reporters.rs, 6.6 to master). So a TiKV that has measured something reports at
-// least half of it. TiKV 7.5.1 to 7.5.7 add only this value, and so does a store whose probes all time out.
+// least half of it. TiKV 7.5.1 to 7.5.7 add only this value, and so does a store whose probes never end.
 const mixedLatency = 500_000
 
 // decodeStore decodes a store, which PD splits into the objects "store" and "status".

@@ -27,6 +27,7 @@ func ebb(t *testing.T, args ...string) (stdout, stderr string, code cmd.ExitCode
 func ebbWith(t *testing.T, streams *ui.TestStreams, args ...string) (stdout, stderr string, code cmd.ExitCode) {
 	t.Helper()
 	env := cmd.NewEnv(streams.Streams)
+	env.Dial = dialLoopback
 	env.Sleep = func(ctx context.Context, d time.Duration) error { return pdclient.Sleep(ctx, d/20) }
 	watchJSON(t, env)
 	env.Prompter = uitest.NewPrompter(t)

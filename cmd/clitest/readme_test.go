@@ -183,6 +183,8 @@ func (r *reader) runOne(t *testing.T, command string) {
 	streams.Setenv("HOME", r.dir)
 
 	env := cmd.NewEnv(streams.Streams)
+	env.Dial = dialLoopback
+
 	if c, _, err := cmd.NewCommandTree().Find(args); err == nil && c.Flags().Lookup("yes") != nil {
 		args = append(args, "--yes") // the reader confirms
 	}

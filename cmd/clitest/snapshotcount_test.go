@@ -39,6 +39,7 @@ func TestSnapshotCount(t *testing.T) {
 			streams := ui.NewTestStreams("")
 			streams.Setenv("HOME", t.TempDir())
 			env := cmd.NewEnv(streams.Streams)
+			env.Dial = dialLoopback
 			env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 			env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer {
 				return newEmptyMachine()

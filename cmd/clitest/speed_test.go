@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -79,4 +80,13 @@ func TestAutoSpeedStaysWithinBandwidthOfTiKV(t *testing.T) {
 	if want := 2 * 20 * 60 / 96.0; *highest != want { // a snapshot has half the size of its Region
 		t.Errorf("the highest limit was %g, want %g", *highest, want)
 	}
+}
+
+// dialLoopback keeps a command from connecting to the made-up addresses of stores.
+func dialLoopback(ctx context.Context, network, address string) (net.Conn, error) {
+	if !strings.HasPrefix(address, "127.") {
+		return nil, syscall.EHOSTUNREACH
+	}
+
+	return new(net.Dialer).DialContext(ctx, network, address)
 }

@@ -41,6 +41,7 @@ func TestMissingHeartbeatsAloneProveNoLoss(t *testing.T) {
 		streams := ui.NewTestStreams("")
 		streams.Setenv("HOME", t.TempDir())
 		env := cmd.NewEnv(streams.Streams)
+		env.Dial = dialLoopback
 		env.FirstAnswerAfter = time.Nanosecond
 
 		if args[1] != "--from" {

@@ -96,13 +96,8 @@ type pdCommand = func(*testscript.TestScript, *scriptPD, *words)
 
 // pdChanges are the pd subcommands that change state. They can also follow "then" in a fault.
 var pdChanges = map[string]func(*pdtest.PD, *words){
-	"add-stores": func(pd *pdtest.PD, w *words) {
-		for _, id := range ids(w) {
-			pd.AddStores(id)
-			pd.EditStore(id, func(s *cluster.Store) { s.StatusAddress = fmt.Sprintf("127.0.1.%d:20180", id) }) // a plan connects to it
-		}
-	},
-	"store": setStore,
+	"add-stores": func(pd *pdtest.PD, w *words) { addStores(pd, ids(w)...) },
+	"store":      setStore,
 	"regions": func(pd *pdtest.PD, w *words) {
 		n := w.int()
 		pd.AddRegions(n, ids(w)...)
@@ -289,11 +284,19 @@ func parseNumber(word string) float64 {
 	return n
 }
 
+// addStores adds stores whose status ports are on this machine, because a plan connects to them.
+func addStores(pd *pdtest.PD, stores ...cluster.StoreID) {
+	for _, id := range stores {
+		pd.AddStores(id)
+		pd.EditStore(id, func(s *cluster.Store) { s.StatusAddress = fmt.Sprintf("127.0.1.%d:20180", id) })
+	}
+}
+
 // setStore is "store ID [WORD VALUE]...", which registers a store or changes it.
 func setStore(pd *pdtest.PD, w *words) {
 	storeID := id(w)
 	if _, known := pd.Store(storeID); !known {
-		pd.AddStores(storeID)
+		addStores(pd, storeID)
 	}
 
 	pd.EditStore(storeID, func(s *cluster.Store) {

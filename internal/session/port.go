@@ -55,7 +55,7 @@ func probePort(ctx context.Context, dial dialFunc, address string, timeout time.
 	return host.PortUnknown
 }
 
-// OptionalStatus returns a client for status ports that connects as a probe does, with [Env.Dial].
-func (c *Conn) OptionalStatus() statusapi.Client {
+// ProbeClient returns a client for status ports that connects with [Env.Dial], as the probes of ports do.
+func (c *Conn) ProbeClient() statusapi.Client {
 	return statusapi.Client{TLS: c.Status.TLS, Dial: c.withManageHost(c.Env.Dial)}
 }

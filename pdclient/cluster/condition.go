@@ -153,7 +153,7 @@ func (s *Store) Slow() bool {
 }
 
 // CanHang reports whether the store's metrics are consistent with a hung disk. An overloaded disk looks
-// the same.
+// the same. Since 6.6, PD has no latency for a store whose probes never end.
 func (s *Store) CanHang(now time.Time) bool {
 	return s.Engine() == TiKV && s.Live(now) && s.Slow() && (s.WriteLatency != nil || ParseRelease(s.Version).AtLeast(6, 6))
 }

@@ -13,21 +13,22 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// defaultSnapshotMiB is the default of TiKV's server.snap-io-max-bytes-per-sec, in MiB.
-const defaultSnapshotMiB = 100
+// DefaultSnapshotMiB is the default of TiKV's server.snap-io-max-bytes-per-sec, in MiB. A new forecast assumes it.
+const DefaultSnapshotMiB = 100
 
-// SetSnapshotBandwidth adapts a new forecast to target stores that receive mib MiB per second. 0 stands for the default.
-func (o *Forecast) SetSnapshotBandwidth(mib float64) {
-	if factor := mib / defaultSnapshotMiB; factor > 0 {
-		o.Fastest = math.Floor(o.Fastest * factor)
-		o.MaxSpeedDuration = min(o.MinDuration, time.Duration(float64(o.MaxSpeedDuration)/factor))
+// ScaleBandwidth adapts the forecast to target stores that receive snapshots factor times as fast as it assumes.
+func (fc *Forecast) ScaleBandwidth(factor float64) {
+	fc.Fastest = math.Floor(fc.Fastest * factor)
+
+	if !fc.LimitBottleneck.Leaving { // no speed raises a remove-peer limit
+		fc.MaxSpeedDuration = min(fc.MinDuration, time.Duration(float64(fc.MaxSpeedDuration)/factor))
 	}
 }
 
 // forecastTime estimates the duration under the current store limits and under the highest useful ones.
 func (s *Survey) forecastTime(forecast *Forecast) {
 	// snapshotMiB is the Region size that a TiKV can receive per minute. A snapshot is half the size that PD reports.
-	const snapshotMiB = 2 * defaultSnapshotMiB * 60
+	const snapshotMiB = 2 * DefaultSnapshotMiB * 60
 
 	forecast.Cost = s.total.cost / max(s.total.regions, 1)
 	forecast.Fastest = math.Floor(snapshotMiB * s.total.cost / max(s.total.mib, 1))

@@ -16,9 +16,9 @@ const (
 )
 
 const (
-	// meterInterval is the least time between two readings. One thread serves the port, and the metrics have megabytes.
+	// meterInterval is the least time between two requests to a store. One thread serves the port, and the metrics have megabytes.
 	meterInterval = 15 * time.Second
-	// meterTimeout bounds a reading, because its caller also follows the migration.
+	// meterTimeout bounds the requests, because their caller also follows the migration.
 	meterTimeout = 5 * time.Second
 )
 
@@ -29,16 +29,16 @@ type probeTotals struct{ count, seconds float64 }
 // safe for concurrent use.
 type Meter struct {
 	readAt time.Time
-	// readings has the latest successful readings of each store, at most two.
-	readings  map[cluster.StoreID][]probeTotals
+	// samples has the latest totals of each store, at most two.
+	samples   map[cluster.StoreID][]probeTotals
 	latencies map[cluster.StoreID]*time.Duration
 }
 
 // Fill sets the missing WriteLatency of the live TiKV stores in snap to the mean of about 30 seconds. It stays nil until a
-// store was read twice, if the latest reading has failed, or if no probe has ended since the one before.
+// store was read twice, if the latest request has failed, or if the store reports itself as slow.
 func (m *Meter) Fill(ctx context.Context, c Client, snap *cluster.Snapshot, now time.Time) {
 	stores := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
-		return s.WriteLatency == nil && s.Engine() == cluster.TiKV && s.Live(snap.ReadAt)
+		return s.WriteLatency == nil && s.Engine() == cluster.TiKV && s.Live(snap.ReadAt) && !s.Slow()
 	})
 
 	if now.Sub(m.readAt) >= meterInterval {
@@ -64,19 +64,21 @@ func (m *Meter) read(ctx context.Context, c Client, stores []*cluster.Store) {
 		return probeTotals{metrics[probeCountMetric], metrics[probeSecondsMetric]}
 	})
 
-	before := m.readings
-	m.readings, m.latencies = map[cluster.StoreID][]probeTotals{}, map[cluster.StoreID]*time.Duration{}
+	before := m.samples
+	m.samples, m.latencies = map[cluster.StoreID][]probeTotals{}, map[cluster.StoreID]*time.Duration{}
 
 	for i, s := range stores {
 		earlier, latest := before[s.ID], totals[i]
 
 		switch n := len(earlier); {
 		case latest.seconds == 0:
-			m.readings[s.ID] = earlier
-		case n == 0 || latest.count <= earlier[n-1].count || latest.seconds < earlier[n-1].seconds: // it hangs, or has restarted
-			m.readings[s.ID] = []probeTotals{latest}
+			m.samples[s.ID] = earlier
+		case n > 0 && latest == earlier[n-1]: // no probe has ended
+			m.samples[s.ID], m.latencies[s.ID] = earlier, new(meterInterval)
+		case n == 0 || latest.count <= earlier[n-1].count || latest.seconds < earlier[n-1].seconds: // it has restarted
+			m.samples[s.ID] = []probeTotals{latest}
 		default:
-			m.readings[s.ID] = []probeTotals{earlier[n-1], latest}
+			m.samples[s.ID] = []probeTotals{earlier[n-1], latest}
 			mean := (latest.seconds - earlier[0].seconds) / (latest.count - earlier[0].count)
 			m.latencies[s.ID] = new(time.Duration(mean * float64(time.Second)))
 		}

@@ -51,13 +51,13 @@ func TestMeter(t *testing.T) {
 		page string
 		want time.Duration
 	}{
-		{"one reading has no interval", 0, probeMetrics(1000, 64), 0},
-		{"two readings", 15, probeMetrics(1128, 65), time.Second / 128},
-		{"between readings", 29, "", time.Second / 128},
+		{"one sample has no interval", 0, probeMetrics(1000, 64), 0},
+		{"two samples", 15, probeMetrics(1128, 65), time.Second / 128},
+		{"between samples", 29, "", time.Second / 128},
 		{"the mean of two intervals", 30, probeMetrics(1256, 68), time.Second / 64},
 		{"the metric is missing", 45, "other 1\n", 0},
 		{"it is back", 60, probeMetrics(1384, 69), time.Second / 64},
-		{"no probe ends", 75, probeMetrics(1384, 69), 0},
+		{"no probe ends", 75, probeMetrics(1384, 69), meterInterval},
 		{"a restart", 90, probeMetrics(16, 1), 0},
 		{"after the restart", 105, probeMetrics(144, 2), time.Second / 128},
 	} {
@@ -66,8 +66,9 @@ func TestMeter(t *testing.T) {
 		}
 
 		now := time.Unix(1e9+step.second, 0)
-		snap := storesAt(server, 2, now)
+		snap := storesAt(server, 3, now)
 		snap.Stores[1].WriteLatency = new(time.Millisecond) // PD has it, so its port is not read
+		snap.Stores[2].SlowScore = 100                      // it is overloaded, whatever its probes show
 		meter.Fill(t.Context(), client, snap, now)
 
 		var got time.Duration
@@ -81,7 +82,7 @@ func TestMeter(t *testing.T) {
 	}
 }
 
-// BenchmarkMeter reads 100 stores with TLS, and reports the time of a reading as a share of the interval. It includes the
+// BenchmarkMeter reads 100 stores with TLS, and reports that time as a share of the interval. It includes the
 // handshakes of the servers. The metrics of a real TiKV 7.5 have 1.6 MB, and those of the probes come after a third.
 func BenchmarkMeter(b *testing.B) {
 	var page, filler strings.Builder
@@ -105,7 +106,7 @@ func BenchmarkMeter(b *testing.B) {
 	for b.Loop() {
 		var meter Meter
 
-		if meter.Fill(b.Context(), client, storesAt(server, 100, now), now); len(meter.readings[100]) != 1 {
+		if meter.Fill(b.Context(), client, storesAt(server, 100, now), now); len(meter.samples[100]) != 1 {
 			b.Fatal("a store was not read")
 		}
 	}

@@ -178,7 +178,7 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, latest *cluste
 	m.diagnose(ctx, p, latest)
 
 	if m.meter != nil {
-		m.meter.Fill(ctx, p.Session.OptionalStatus(), latest, p.Session.Env.Now())
+		m.meter.Fill(ctx, p.Session.ProbeClient(), latest, p.Session.Env.Now())
 	}
 
 	m.sampler.ObserveLatency(latest.Stores, latest.ReadAt)

@@ -30,29 +30,34 @@ func PlanSpeed(ctx context.Context, sess *session.Session, plan *change.Plan, fo
 		plan.View.Repair = &change.RepairView{Estimate: plan.Estimate, UnknownTimeReason: forecast.UnknownTimeReason}
 	}
 
-	unsupported := tune.CheckSupported(sess.Snap)
+	text := advice.Text("raised gradually while write latency stays normal")
 	mayUseAuto := speed == job.AutoSpeed || speed == job.DefaultSpeed && (isRepair || forecast.MinDuration >= minTunedDuration)
 
-	if unsupported == nil && mayUseAuto {
-		configs := readConfigs(ctx, sess, sess.Snap)
-		forecast.SetSnapshotBandwidth(lowestBandwidth(configs, forecast.TargetStores))
-		unsupported = checkLatencySources(sess.Snap, configs)
+	// With this obstacle, only the user can raise a limit.
+	obstacle, prefix := tune.CheckSupported(sess.Snap), "not raised"
+
+	if obstacle == nil && mayUseAuto {
+		probing, done := sess.LimitProbes(ctx, sess.Snap)
+		configs := readConfigs(probing, sess, sess.Snap)
+
+		done()
+		forecast.ScaleBandwidth(bandwidthFactor(configs, forecast.TargetStores))
+
+		obstacle, prefix = checkLatencySources(sess.Snap, configs), "not raised for now"
 	}
 
-	text := advice.Text("raised gradually while write latency stays normal")
-
-	switch held := tune.CheckTunable(sess.Snap, plan.StoreIDs()); {
-	case unsupported != nil:
-		why := advice.New("%v%v", unsupported, describeManualSpeed(sess, forecast.LimitBottleneck.Stores))
-		text, forecast.MaxSpeedDuration = advice.New("not raised: %v", why), forecast.MinDuration
+	switch err := tune.CheckTunable(sess.Snap, plan.StoreIDs()); {
+	case obstacle != nil:
+		why := advice.New("%v%v", obstacle, describeManualSpeed(sess, forecast.LimitBottleneck.Stores))
+		text, forecast.MaxSpeedDuration = advice.New("%s: %v", prefix, why), forecast.MinDuration
 
 		if isRepair {
 			plan.View.Repair.UntunableReason = why
 		}
 	case speed == job.MaxSpeed:
 		text = advice.Text("as fast as disks and network allow; queries will be slower")
-	case held != nil: // the tuner tries again
-		text, forecast.MaxSpeedDuration = advice.New("not raised for now: %v", held), forecast.MinDuration
+	case err != nil: // the tuner tries again
+		text, forecast.MaxSpeedDuration = advice.New("not raised for now: %v", err), forecast.MinDuration
 	}
 
 	if speed != job.DefaultSpeed {
@@ -74,7 +79,7 @@ func readConfigs(ctx context.Context, sess *session.Session, snap *cluster.Snaps
 
 	stores := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.Engine() == cluster.TiKV && s.Live(snap.ReadAt) })
 	responses := parallel.Map(stores, func(s *cluster.Store) *statusapi.StoreConfig {
-		if config, ok := sess.OptionalStatus().Config(ctx, s.StatusAddress); ok {
+		if config, ok := sess.ProbeClient().Config(ctx, s.StatusAddress); ok {
 			return &config
 		}
 
@@ -89,14 +94,16 @@ func readConfigs(ctx context.Context, sess *session.Session, snap *cluster.Snaps
 	return configs
 }
 
-// lowestBandwidth returns the MiB of snapshots that every target store can receive per second, or 0 if one is unknown.
-func lowestBandwidth(configs map[cluster.StoreID]*statusapi.StoreConfig, targets []cluster.StoreID) float64 {
+// bandwidthFactor returns the snapshot bandwidth of the slowest target store, as a multiple of the default. A store
+// without a known setting has the default.
+func bandwidthFactor(configs map[cluster.StoreID]*statusapi.StoreConfig, targets []cluster.StoreID) float64 {
 	if len(targets) == 0 {
-		return 0
+		return 1
 	}
 
 	return slices.Min(lists.Map(targets, func(id cluster.StoreID) float64 {
-		return cmp.Or(configs[id], new(statusapi.StoreConfig)).SnapshotMiB()
+		config := cmp.Or(configs[id], new(statusapi.StoreConfig))
+		return cmp.Or(config.SnapshotMiB()/placement.DefaultSnapshotMiB, 1)
 	}))
 }
 
@@ -136,9 +143,9 @@ type Tuner struct {
 	// scope is nil until a diagnosis has found the target stores.
 	scope *tune.Scope
 	pace  tune.Pace
-	// configs are those of the stores when the number of target stores has last grown.
-	configs     map[cluster.StoreID]*statusapi.StoreConfig
-	targetCount int
+	// configs were read when the target stores were configuredTargets.
+	configs           map[cluster.StoreID]*statusapi.StoreConfig
+	configuredTargets []cluster.StoreID
 	// baseline is the snapshot from the last change of speed. decidedAt is the time of the last decision.
 	baseline  *cluster.Snapshot
 	decidedAt time.Time
@@ -238,11 +245,11 @@ func (t *Tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State
 		open := *forecast
 		open.TargetStores = lists.Without(forecast.TargetStores, own.IsCordoned)
 
-		if count := len(open.TargetStores); count > t.targetCount {
-			t.configs, t.targetCount = readConfigs(ctx, p.Session, diagnosed), count
+		if slices.ContainsFunc(open.TargetStores, func(id cluster.StoreID) bool { return !slices.Contains(t.configuredTargets, id) }) {
+			t.configs, t.configuredTargets = readConfigs(ctx, p.Session, diagnosed), open.TargetStores
 		}
 
-		open.SetSnapshotBandwidth(lowestBandwidth(t.configs, open.TargetStores))
+		open.ScaleBandwidth(bandwidthFactor(t.configs, open.TargetStores))
 
 		t.scope = tune.NewScope(diagnosed, &open)
 		if report.Forecast == nil {

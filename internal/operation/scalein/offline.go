@@ -73,6 +73,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	}
 
 	o.forecast = offline.Plan.Forecast
+	drain.PlanSpeed(ctx, p.Session, offline.Plan, o.forecast, o.Speed, o.removesDeadStores())
 
 	// The tasks check each store when it starts, so one store that cannot start does not stop the rest of its job.
 	startsSeparately := o.continuesJob() && o.Target != job.Offline && (o.isQueue(leaving) || hasBothStates(all))
@@ -329,7 +330,6 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	})
 
 	directToTargets(plan, o.targets(sess.Snap))
-	drain.PlanSpeed(ctx, sess, plan, plan.Forecast, o.Speed, o.removesDeadStores())
 
 	if o.Speed != job.DefaultSpeed {
 		// A note is not needed if this command remedies it.
