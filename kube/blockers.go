@@ -39,7 +39,7 @@ func (e *explainer) explainBlocker() bool {
 
 	case c.Spec.Paused:
 		e.say("%s, but %s is paused, so TiDB Operator will not act.", wish, c.Name)
-		e.advise("resume TiDB Operator", e.kube.resumeCommand(c))
+		e.adviseResuming()
 
 	case earlier != "":
 		e.say("%s, but TiDB Operator is still working on %s, which comes first.", wish, earlier)
@@ -139,8 +139,8 @@ func (e *explainer) explainTooFewStores() {
 	}
 }
 
-func (k *kube) resumeCommand(c *tidbCluster) string {
-	return k.kubectlCommand("patch %s --type merge -p %s", c, shellword.Quote(`{"spec":{"paused":false}}`))
+func (k *kube) pauseCommand(c *tidbCluster, isPaused bool) string {
+	return k.kubectlCommand("patch %s --type merge -p %s", c, shellword.Quote(fmt.Sprintf(`{"spec":{"paused":%t}}`, isPaused)))
 }
 
 func (k *kube) unsuspendCommand(c *tidbCluster, component string) string {

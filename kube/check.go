@@ -113,7 +113,7 @@ func (s *slot) checkProcessEnded() *finding {
 	switch {
 	case s.alive:
 		f.conclude(no, "Do not force-delete the pod: its process is alive. Store %d sent a heartbeat to PD %s ago.", s.pd.ID, humanize.Age(s.age))
-		if !s.isKubeletReporting() && node != "" {
+		if s.nodeState() == silent {
 			f.Summary += " Only the kubelet of " + node + " has stopped reporting."
 		}
 
@@ -128,7 +128,7 @@ func (s *slot) checkProcessEnded() *finding {
 	case s.node == nil:
 		return f.conclude(inconclusive, "Cannot determine whether the process is running: no information about %s.", node)
 
-	case s.isKubeletReporting(): // a taint can predate the last boot of the node
+	case s.nodeState() != silent: // a taint can predate the last boot of the node
 		return f.conclude(no, "Do not force-delete the pod: the kubelet of %s is reporting, and controls its process.", node)
 
 	case s.hasTaint(taintShutdown):
@@ -142,8 +142,6 @@ func (s *slot) checkProcessEnded() *finding {
 	return f.conclude(inconclusive,
 		"Cannot determine whether the process is running: %s has stopped reporting, but may still be up.", node)
 }
-
-func (s *slot) isKubeletReporting() bool { return s.node != nil && s.nodeState() != silent }
 
 func (s *slot) hasTaint(key string) bool {
 	return find(s.node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == key }) != nil
@@ -225,13 +223,7 @@ func (v *view) addEvidence(f *finding, s *slot) {
 		f.note("Volume: %s%s", c, prefixedList(", attached to ", c.attachedTo))
 	}
 
-	if s.crash != nil {
-		f.note("Pod: %s", s.crash)
-	}
-
-	if s.crash != nil && s.crash.logErr != nil {
-		f.note("Could not read the log: %v", s.crash.logErr)
-	}
+	f.noteFailingPod(s)
 
 	if s.isTerminating() {
 		f.note("Pod: being deleted for %s%s", formatSince(deletionRequestedAt(s.pod)), prefixedList(", held by ", s.pod.Finalizers))
@@ -239,6 +231,17 @@ func (v *view) addEvidence(f *finding, s *slot) {
 
 	for _, gap := range v.unread {
 		f.note("Could not read: %v", gap)
+	}
+}
+
+// noteFailingPod adds why the pod of s keeps failing, if it does.
+func (f *finding) noteFailingPod(s *slot) {
+	if s.crash != nil {
+		f.note("Pod: %s", s.crash)
+	}
+
+	if s.crash != nil && s.crash.logErr != nil {
+		f.note("Could not read the log: %v", s.crash.logErr)
 	}
 }
 

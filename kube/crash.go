@@ -31,7 +31,7 @@ type crash struct {
 // String returns the state of the container, and the reason.
 func (c *crash) String() string {
 	reason := c.process.Cause().Summary
-	if c.logErr != nil {
+	if c.process.LastError == "" && c.process.Signal == 0 && !c.process.OutOfMemory { // it can have logged a reason to a file
 		reason = fmt.Sprint("it exits with status ", c.process.ExitStatus)
 	}
 
@@ -73,7 +73,7 @@ const signalExitCode = 128
 // readCrash returns why the pod of s keeps failing, or nil if it does not.
 func (k *kube) readCrash(ctx context.Context, s *slot) *crash {
 	container := s.storeContainer()
-	if container == nil || !isCrashing(container) || s.alive && !s.isTombstone() {
+	if container == nil || !isCrashing(container) {
 		return nil
 	}
 
@@ -94,6 +94,11 @@ func (k *kube) readCrash(ctx context.Context, s *slot) *crash {
 
 	if c.process.OutOfMemory || c.process.Signal == liveness.SignalKill { // the process had no last words
 		return c
+	}
+
+	// Heartbeats show that a store has recovered, unless it lacks memory: then it can send them during each start.
+	if s.alive && !s.isTombstone() && container.State.Running != nil {
+		return nil
 	}
 
 	c.process.LastError, c.logErr = k.readLastWords(ctx, s.pod, container.Name, isPrevious)

@@ -105,8 +105,9 @@ func (e *explainer) adviseKeepingPod() {
 	e.advise(fmt.Sprintf("keep the pod: do not delete, evict or restart it, because its end completes the deletion of %s",
 		humanize.JoinAnd(lists.Map(e.slot.heldClaims(), func(c *claim) string { return c.Name }))), "")
 
-	if own, _, update := e.slot.revisions(); own != update {
-		e.note("A rollout is running, and will restart this pod")
+	if own, _, update := e.slot.revisions(); own != update && !e.cluster.Spec.Paused {
+		e.Result = stuck
+		e.advise("pause TiDB Operator, whose rollout will restart this pod", e.kube.pauseCommand(e.cluster, true))
 	}
 
 	for _, c := range e.slot.heldClaims() {
@@ -125,7 +126,7 @@ func (e *explainer) adviseRetaining(c *claim) {
 	e.note("The reclaim policy of the volume %s is %s. Only with Retain does it outlive the claim", c.Spec.VolumeName, cmp.Or(c.reclaimPolicy, "unknown"))
 
 	switch {
-	case cmp.Or(wanted, retain) == retain && cmp.Or(c.reclaimPolicy, wanted) == retain:
+	case cmp.Or(wanted, retain) == retain && c.reclaimPolicy == retain:
 		return
 	case e.cluster.operator == operator1 && wanted != retain:
 		e.advise(fmt.Sprintf("retain the volumes with spec.pvReclaimPolicy, which is %s; that restarts no store, and TiDB Operator "+
@@ -142,10 +143,7 @@ func (e *explainer) adviseRetaining(c *claim) {
 func (e *explainer) claimDeleted() {
 	s := e.slot
 	e.say("The claim %s is being deleted, but store %d still has its data there. Only %s keeps the claim.", s.heldClaims()[0].Name, s.pd.ID, s)
-
-	if s.crash != nil {
-		e.note("Pod: %s", s.crash)
-	}
+	e.noteFailingPod(s)
 
 	if s.isOnLostNode() {
 		e.note("%s has stopped reporting. If it returns, or is tainted or deleted, Kubernetes can end the pod", s.pod.Spec.NodeName)
@@ -164,6 +162,7 @@ func (e *explainer) offlineReverted() {
 func (e *explainer) migrating() {
 	s, report := e.slot, e.view.diagnosis
 	e.say("%s is Offline, with %s remaining.", e.subject(), humanize.CountWithNoun(s.pd.RegionCount, "Region"))
+	e.noteFailingPod(s)
 
 	if report == nil {
 		e.Result = inconclusive
@@ -186,6 +185,11 @@ func (e *explainer) migrating() {
 	}
 
 	switch {
+	case s.crash != nil && e.view.mayLackMajority(): // the migration needs this store
+		e.Result = stuck
+		e.adviseFix(s.crash.cause().Fix)
+		e.adviseReadingLog()
+		e.adviseTargets()
 	case s.pd.RegionCount > 0 && s.intent == intentKeep && s.countMissingTargets() > 0:
 		e.Result = stuck
 		e.adviseTargets()
@@ -257,7 +261,10 @@ func (e *explainer) mislabelled() {
 	}
 
 	e.say("Store %d is Tombstone, but TiDB Operator does not remove %s: its label %s is %q.", s.pd.ID, s, storeIDLabel, s.pod.Labels[storeIDLabel])
-	e.advise("correct the label", e.kube.kubectlCommand("label pod %s %s=%d --overwrite", s.name, storeIDLabel, s.pd.ID))
+
+	if e.mayEnd(endData) {
+		e.advise("correct the label", e.kube.kubectlCommand("label pod %s %s=%d --overwrite", s.name, storeIDLabel, s.pd.ID))
+	}
 }
 
 func (e *explainer) removing() {
@@ -312,11 +319,7 @@ func (e *explainer) tombstoneInstance() {
 func (e *explainer) tombstoneClaims() {
 	s := e.slot
 	e.say("Store %d is Tombstone, but the spec keeps %s, which cannot join as a new store on the old data.", s.pd.ID, s)
-
-	if s.crash != nil {
-		e.note("Pod: %s", s.crash)
-	}
-
+	e.noteFailingPod(s)
 	e.adviseDeletingClaims()
 }
 
@@ -333,11 +336,16 @@ func (e *explainer) unknownClaims() {
 		return
 	}
 
-	e.adviseCheckingAgain("keep the claims, because a new store can be starting on them; in a minute")
+	e.adviseCheckingAgain("keep the claims, because a new store can be starting on them; in five minutes")
 
 	if s.crash != nil {
 		e.adviseFix(s.crash.cause().Fix)
-		e.advise("if the pod keeps failing, find out why: \"store is tombstone\" shows that the claims have the old data", e.logCommand())
+		e.advise("if the pod still fails then, read its log, or its log file on the volume, and correct the cause", e.logCommand())
+	}
+
+	// A person can read the one piece of evidence that the guard lacks.
+	if s.crash != nil && s.crash.cause().Fix == "" && !s.hasLastWords() && e.mayEnd(endData) {
+		e.advise(`only if its latest start has failed with "store is tombstone", the claims have old data that no Region needs: then delete them and the pod`, "")
 	}
 }
 
@@ -377,7 +385,7 @@ func (e *explainer) volumeStranded() {
 
 		condition = "if the volume is local, and its node is permanently lost"
 	} else {
-		e.say("%s cannot run: its volume %s exists only on %s, which is not available.", s, stranded.Name, cmp.Or(s.lostNodeName(), "its node"))
+		e.say("%s cannot run: its volume %s exists only on %s, which is not available.", s, stranded.Name, cmp.Or(strings.Join(stranded.hosts, ", "), "its node"))
 	}
 
 	e.noteDeadStore()
@@ -484,7 +492,8 @@ func (e *explainer) starting() {
 
 func (e *explainer) silentStore() {
 	e.say("%s has sent no heartbeat for %s.", e.subject(), humanize.Age(e.slot.age))
-	e.adviseCheckingAgain("Kubernetes reports no failure yet; in a minute")
+	e.view.addEvidence(e.finding, e.slot)
+	e.adviseCheckingAgain("in a minute")
 }
 
 func (e *explainer) noteWaitingContainers() {
@@ -554,35 +563,39 @@ func (e *explainer) failoverEnded() {
 
 // adviseReplacement adds the next step that replaces the store of the slot. condition starts its sentence.
 func (e *explainer) adviseReplacement(condition string) {
-	if e.view.mayLackMajority() {
-		e.advise("replace no store while Regions may have no majority; if the failed stores cannot return, see the last resort in the help",
-			e.kube.self+" run --help")
-
-		return
-	}
-
-	if e.slot.countMissingTargets() == 0 {
+	switch first := len(e.Remediations); {
+	case e.view.mayLackMajority():
+		e.adviseTargets()
+	case e.slot.countMissingTargets() > 0:
+		e.adviseTargets()
+		e.Remediations[first].Text = condition + ", replace the store: first " + e.Remediations[first].Text
+	default:
 		e.advise(condition+", replace the store; when it is Tombstone, check again", e.command(advice.ScaleIn, "--wait"))
-		return
 	}
-
-	first := len(e.Remediations)
-	e.adviseTargets()
-	e.Remediations[first].Text = condition + ", replace the store: first " + e.Remediations[first].Text
 }
 
 // adviseTargets adds the steps after which enough stores are Up to take the Regions of the slot's store, and of
-// the stores of others.
+// the stores of others. While Regions may have no majority, no new store can take them, and it says that instead.
 func (e *explainer) adviseTargets(others ...*slot) {
 	s := e.slot
 	coming := lists.Without(e.view.findComing(s.component), func(other *slot) bool { return other == s })
 	spec, _ := e.cluster.component(s.component)
 
 	switch {
+	case e.view.mayLackMajority() && e.view.replicas.Groups == nil && !e.view.replicas.HasOutage(): // it is only an estimate
+		e.advise("replace no store until you know that the Regions have a majority", advice.Diagnose.On(e.kube.clusterArgs(e.cluster)).String())
+		return
+	case e.view.mayLackMajority():
+		e.advise("replace no store while Regions may have no majority; if the failed stores cannot return, see the last resort in the help",
+			e.kube.self+" run --help")
+
+		return
 	case len(coming) > 0:
 		e.advise(fmt.Sprintf("let %s start, and wait for its new store, which will take the Regions; more replicas would not help", coming[0]), "")
 	case e.cluster.Spec.Paused:
-		e.advise("resume TiDB Operator, which cannot add a store while it is paused", e.kube.resumeCommand(e.cluster))
+		e.adviseResuming()
+	case !e.mayEnd(endOldClaims):
+		return
 	case spec != nil:
 		missing := s.countMissingTargets(others...)
 		e.advise(fmt.Sprintf("add %s to take its Regions; you can lower the replicas again at the end", humanize.Plural(missing, "store")),
@@ -591,5 +604,5 @@ func (e *explainer) adviseTargets(others ...*slot) {
 		e.advise("raise the replicas of its group, so that another store can take its Regions", "")
 	}
 
-	e.adviseCheckingAgain("when that store is Up")
+	e.adviseCheckingAgain("when the new store is Up")
 }

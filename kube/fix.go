@@ -72,7 +72,7 @@ func (e *explainer) noteCrash() {
 
 // adviseReadingLog is for a failure whose cause ebb does not know.
 func (e *explainer) adviseReadingLog() {
-	e.advise("read the log, and correct the cause", e.logCommand())
+	e.advise("read the log, or the log file if the store has one, and correct the cause", e.logCommand())
 	e.advise("for the known errors and the last resort, see the help", "ebb help process-failure")
 }
 
@@ -80,6 +80,10 @@ func (e *explainer) logCommand() string {
 	s := e.slot
 	if s.crash == nil {
 		return e.kube.kubectlCommand("logs %s -c %s", s.name, s.component)
+	}
+
+	if s.component == tiflash && !s.hasLastWords() {
+		return e.kube.kubectlCommand("logs %s -c errorlog", s.name)
 	}
 
 	command := e.kube.kubectlCommand("logs %s -c %s", s.name, shellword.Quote(s.crash.container.Name))
@@ -256,12 +260,6 @@ func (e *explainer) noteEarlierRestarts() {
 	}
 }
 
-func (e *explainer) adviseResuming() {
-	if e.cluster.Spec.Paused {
-		e.advise("resume TiDB Operator, which applies no change while it is paused", e.kube.resumeCommand(e.cluster))
-	}
-}
-
 // adviseAwaitedRollout is for a pod that a change of the spec has not reached. Deleting it would not help: until TiDB
 // Operator lowers the partition, the StatefulSet creates it with the same revision.
 func (e *explainer) adviseAwaitedRollout() {
@@ -312,10 +310,9 @@ func (e *explainer) outdatedRevision() {
 	own, _, update := s.revisions()
 
 	e.say("%s does not start, and still has the settings from before the last change of the spec.", s)
+	e.noteFailingPod(s)
 
-	if s.crash != nil {
-		e.note("Pod: %s", s.crash)
-	} else {
+	if s.crash == nil {
 		e.noteWaitingContainers()
 	}
 

@@ -4,6 +4,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ebb/internal/analysis/liveness"
+	"ebb/internal/analysis/loss"
+	"ebb/pdclient/cluster"
 )
 
 func TestCrashingPod(t *testing.T) {
@@ -15,12 +19,6 @@ func TestCrashingPod(t *testing.T) {
 
 	endsWith := func(end string) edit {
 		return pod2Has("containerStatuses: [{name: tikv, restartCount: 9, state: {waiting: {reason: CrashLoopBackOff}}, lastState: {terminated: {" + end + "}}}]")
-	}
-	revisions := func(own, current, update string) []edit {
-		return []edit{
-			{`store-id: "3"`, `store-id: "3", controller-revision-hash: ` + own},
-			{"replicas: 5}}", "replicas: 5}}\nstatus: {tikv: {statefulSet: {currentRevision: " + current + ", updateRevision: " + update + "}}}"},
-		}
 	}
 
 	limit := edit{"containers: [{name: tikv}]", "containers: [{name: tikv, resources: {limits: {memory: 16Gi}}}]"}
@@ -42,14 +40,14 @@ func TestCrashingPod(t *testing.T) {
 		{"SIGKILL", "Corruption", []edit{endsWith("reason: Error, exitCode: 137"), limit}, []string{"16Gi"}, []string{replacement}},
 		{"a rollout would end a deleted claim", "", []edit{endsWith("exitCode: 137"), limit, claim0IsDeleted},
 			[]string{"The end of pod/basic-tikv-0"}, []string{"edit"}},
-		{"the rollout has not reached it", "", append(revisions("a", "a", "b"), endsWith("exitCode: 137"), limit),
+		{"the rollout has not reached it", "", append(pod2HasRevision("a", "a", "b"), endsWith("exitCode: 137"), limit),
 			[]string{evictionTimeAnnotation}, []string{deletion}},
 		{"bad setting", badSetting, []edit{pod2Crashes, config}, []string{"grpc-concurrency = 0", "restarts no other store"}, []string{"secret", replacement}},
-		{"bad rollout", badSetting, append(revisions("b", "a", "b"), pod2Crashes, rolling), []string{"restarts every pod"}, []string{deletion, replacement}},
-		{"reverted", badSetting, append(revisions("b", "a", "a"), pod2Crashes), []string{deletion}, []string{"persistentvolumeclaims/", replacement}},
-		{"corrected", badSetting, append(revisions("b", "a", "c"), pod2Crashes), []string{deletion}, []string{replacement}},
-		{"corrected image", "", append(revisions("b", "a", "c"), pod2Has("phase: Pending")), []string{deletion}, []string{replacement}},
-		{"damaged", "Corruption", append(revisions("b", "a", "c"), pod2Crashes), []string{replacement}, []string{deletion}},
+		{"bad rollout", badSetting, append(pod2HasRevision("b", "a", "b"), pod2Crashes, rolling), []string{"restarts every pod"}, []string{deletion, replacement}},
+		{"reverted", badSetting, append(pod2HasRevision("b", "a", "a"), pod2Crashes), []string{deletion}, []string{"persistentvolumeclaims/", replacement}},
+		{"corrected", badSetting, append(pod2HasRevision("b", "a", "c"), pod2Crashes), []string{deletion}, []string{replacement}},
+		{"corrected image", "", append(pod2HasRevision("b", "a", "c"), pod2Has("phase: Pending")), []string{deletion}, []string{replacement}},
+		{"damaged", "Corruption", append(pod2HasRevision("b", "a", "c"), pod2Crashes), []string{replacement}, []string{deletion}},
 		{"disk errors", "Input/output error", []edit{pod2Crashes}, []string{"dmesg", "if the disk is dead", replacement}, nil},
 		{"another cluster", "cluster ID mismatch", []edit{pod2Crashes}, []string{"keep the claims"}, []string{replacement}},
 		{"unknown error", "something new", []edit{pod2Crashes}, []string{`"something new"`, "ebb help process-failure"}, []string{replacement}},
@@ -106,4 +104,53 @@ func TestMissingReplicasComeFirst(t *testing.T) {
 
 	w.pd.Silence(2, time.Hour)
 	w.expect("stuck", exits(exitRefused, "no majority", "the only copies").without("scale-in", `"replicas"`))
+}
+
+func TestOfflineStoreThatAMajorityNeeds(t *testing.T) {
+	w := newFixture(t, fivePods, pod2Crashes)
+	withDeadStore3(w, testCase{})
+	w.serveLog("No space left on device")
+	w.setState(3, cluster.Offline)
+	w.pd.Silence(2, time.Hour)
+	w.pd.Silence(5, time.Hour)
+	w.expect("stuck", exits(exitRefused, "CrashLoopBackOff", "free space", "replace no store").without(`"replicas"`))
+}
+
+func TestEstimateIsNoEvidenceOfAnOutage(t *testing.T) {
+	for engine, want := range map[string]string{tiflash: "scale-in", tikv: "-- diagnose"} {
+		s := inputs{tikv, "keeps", "running", silent, "stranded", "dead", "healthy"}.build()
+		v := s.view
+		v.snap.Stores = append(v.snap.Stores, cluster.Store{ID: 9, Labels: []cluster.Label{{Key: "engine", Value: engine}}})
+		v.replicas = &loss.Replicas{IsEstimate: true, Lacking: 60_000, LackingAtMost: 60_000, FailedStores: []cluster.StoreID{4, 9}}
+
+		steps := new(kube).explain(s).Remediations
+		if last := steps[len(steps)-1]; !strings.Contains(last.Command, want) {
+			t.Errorf("with a failed %s, the last step is %q, want %q", engine, last, want)
+		}
+	}
+}
+
+func TestEmptyLogIsNoProofThatNothingWasLogged(t *testing.T) {
+	s := inputs{tiflash, "keeps", "empty log", "Ready", "old", "dead", "healthy"}.build()
+	s.crash.process = liveness.Process{ExitStatus: 1}
+
+	if f := new(kube).explain(s); !strings.HasSuffix(f.Summary, "status 1.") || !strings.HasSuffix(f.Remediations[0].Command, "errorlog") {
+		t.Errorf("the finding is %+v, want only the exit status, and the log of the container errorlog", f)
+	}
+}
+
+func TestCrashesBetweenHeartbeats(t *testing.T) {
+	running := `running: {startedAt: "` + time.Now().UTC().Format(time.RFC3339) + `"}`
+	container := func(state, exitCode string) []edit {
+		return []edit{pod2Has("containerStatuses: [{name: tikv, restartCount: 9, state: {" + state + "}, lastState: {terminated: {exitCode: " + exitCode + "}}}]")}
+	}
+
+	runCases(t, fivePods, "stuck", func(w *fixture, tc testCase) {
+		w.addFiveStores()
+		w.serveLog(tc.name)
+	}, []testCase{
+		{"waits", container("waiting: {reason: CrashLoopBackOff}", "1"), exits(exitRefused, "9 restarts")},
+		{"runs after SIGKILL", container(running, "137"), exits(exitRefused, "limits.memory")},
+		{"has recovered", container(running, "1"), exits(exitDone, "No store")},
+	})
 }

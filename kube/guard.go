@@ -18,6 +18,9 @@ type ending int
 
 const (
 	endClaims     ending = iota // the claims of the slot, and then its pod
+	endData                     // the same by other means, if the claims turn out to be those of the store
+	endOldClaims                // TiDB Operator deletes the claims of removed pods, at the latest in a scale-out
+	endPause                    // it also starts any rollout; the revisions do not show a change that was made during the pause
 	endInstance                 // TiDB Operator 2 scales in the store, and then deletes the pod and its claims
 	endPod                      // the kubelet stops the process first
 	endPodByForce               // a new pod can start while the process still runs
@@ -54,13 +57,17 @@ func (s *slot) guard(what ending) *objection {
 	}
 
 	switch what {
-	case endClaims, endInstance:
-		if s.inspectClaims() != claimsOld {
+	case endClaims, endInstance, endData:
+		if what != endData && s.inspectClaims() != claimsOld {
 			return unproven("ebb cannot determine whose data the claims of %s have", s)
 		}
 
 		return s.checkDataUnneeded()
 
+	case endOldClaims:
+		return cmp.Or(lists.Map(v.slots, (*slot).checkOldClaimsUnneeded)...)
+	case endPause:
+		return cmp.Or(s.guard(endOldClaims), cmp.Or(lists.Map(v.slots, (*slot).checkClaimsSurvive)...))
 	case endAllPods:
 		return cmp.Or(lists.Map(v.slotsOf(s.component), (*slot).checkClaimsSurvive)...)
 	case endNode:
@@ -80,10 +87,19 @@ func (s *slot) checkDataUnneeded() *objection {
 	case !s.isTombstone():
 		return harmful("Store %d is not Tombstone", s.pd.ID)
 	case s.peersErr != nil:
-		return harmful("The data of store %d may still be needed: %v", s.pd.ID, s.peersErr)
+		return harmful("The data of %s may still be needed: %v", s, s.peersErr)
 	}
 
 	return s.checkClaimsOwned()
+}
+
+// checkOldClaimsUnneeded objects if the pod is removed, or is about to be, and a Region may need the data in its claims.
+func (s *slot) checkOldClaimsUnneeded() *objection {
+	if s.peersErr == nil || len(s.claims) == 0 || s.pod != nil && s.intent == intentKeep {
+		return nil
+	}
+
+	return harmful("TiDB Operator can delete the claims of %s, whose data may still be needed: %v", s, s.peersErr)
 }
 
 // checkClaimsOwned objects if the claims can have data that is not the store's.
@@ -202,6 +218,11 @@ func (e *explainer) mayEnd(what ending) bool {
 		e.advise("leave "+e.slot.pod.Spec.NodeName+" and its pods as they are, and repair its kubelet or its network", "")
 	case what == endAllPods:
 		e.adviseCheckingAgain("change no setting that restarts the pods; when that is resolved")
+	case what == endPause:
+		e.advise("keep the cluster paused until that is resolved; with TiDB Operator 1.x, you can add a store meanwhile "+
+			"by raising the replicas of both the spec and the StatefulSet", "")
+	case what == endOldClaims:
+		e.advise("keep the replicas as they are, and check the peers on removed stores", advice.Orphans.On(e.kube.clusterArgs(e.cluster)).String())
 	case e.slot.peersErr != nil:
 		e.advise("keep the volumes and the pod, and check the Regions", advice.Diagnose.On(e.kube.clusterArgs(e.cluster)).String())
 	default:
@@ -217,10 +238,10 @@ func (e *explainer) adviseNow() {
 
 	s, text := e.slot, "the next commands are safe only now; to run them later, check again first"
 
-	switch node := s.lostNodeName(); {
+	switch {
 	case !s.isTombstone(), s.intent != intentKeep, s.pod == nil, s.nodeState() == "Ready":
-	case node != "" && e.view.findLiveSlot(node) == nil:
-		text += "; " + node + " must stay powered off" + reason
+	case s.isOnLostNode() && s.guard(endNode) == nil:
+		text += "; " + s.pod.Spec.NodeName + " must stay powered off" + reason
 	default:
 		text += "; if the node of the volume is down, it must stay off" + reason
 	}
@@ -249,6 +270,13 @@ func (e *explainer) adviseDeletingClaims() {
 
 	if s.pod != nil {
 		e.advise("then delete the pod; Kubernetes creates it again with new claims", e.kube.deleteCommand(pods, s.pod, s.needsForce()))
+	}
+}
+
+// adviseResuming adds the end of a pause, if the cluster is paused.
+func (e *explainer) adviseResuming() {
+	if e.cluster.Spec.Paused && e.mayEnd(endPause) {
+		e.advise("resume TiDB Operator, which applies no change while it is paused", e.kube.pauseCommand(e.cluster, false))
 	}
 }
 

@@ -39,6 +39,13 @@ func pod2Has(status string) edit {
 	return edit{"tikv-basic-tikv-2}}]\nstatus: {phase: Running}", "tikv-basic-tikv-2}}]\nstatus: {" + status + "}"}
 }
 
+func pod2HasRevision(own, current, update string) []edit {
+	return []edit{
+		{`store-id: "3"`, `store-id: "3", controller-revision-hash: ` + own},
+		{"replicas: 5}}", "replicas: 5}}\nstatus: {tikv: {statefulSet: {currentRevision: " + current + ", updateRevision: " + update + "}}}"},
+	}
+}
+
 func volume2HasPolicy(policy string) edit {
 	return edit{"{name: pv-2}\nspec:", "{name: pv-2}\nspec:\n  persistentVolumeReclaimPolicy: " + policy}
 }
@@ -72,13 +79,68 @@ func TestDeletedClaimOfALiveStore(t *testing.T) {
 	w.expect("stuck", exits(exitRefused, "/pods/basic-tikv-2").without("keep the pod"))
 
 	w.pd.EditRegion(w.firstRegion(), func(r *cluster.Region) { r.Peers = append(r.Peers, cluster.Peer{ID: 9999, StoreID: 3}) })
-	w.expect("stuck", exits(exitRefused, "it still has 1 peer", retain).without("delete --raw"))
+	w.expect("stuck", exits(exitRefused, "store 3 still has 1 peer", retain).without("delete --raw"))
 
 	w = newFivePods(t, claim2IsDeleted, volume2HasPolicy("Retain"))
 	w.expect("stuck", exits(exitRefused, "keep the pod").without("patch"))
 
 	w = newFivePods(t, claim2IsDeleted, volume2HasPolicy("Retain"), edit{"spec: {tikv:", "spec: {pvReclaimPolicy: Delete, tikv:"})
 	w.run(exitRefused, "stuck", retain)
+
+	w = newFivePods(t, claim2IsDeleted, edit{"spec: {tikv:", "spec: {pvReclaimPolicy: Retain, tikv:"})
+	w.forbid(volumes)
+	w.run(exitRefused, "stuck", "patch pv pv-2")
+}
+
+func TestPauseProtectsADeletedClaim(t *testing.T) {
+	const pause, resume = `"paused":true`, `"paused":false`
+
+	paused := edit{"spec: {tikv:", "spec: {paused: true, tikv:"}
+
+	runCases(t, fivePods, "stuck", func(w *fixture, _ testCase) { w.addFiveStores() }, []testCase{
+		{"rollout", append(pod2HasRevision("a", "a", "b"), claim2IsDeleted), exits(exitRefused, pause)},
+		{"paused rollout", append(pod2HasRevision("a", "a", "b"), claim2IsDeleted, paused, fourReplicas),
+			exits(exitRefused, "keep the cluster paused").without(pause, resume)},
+		{"the pause can hide a rollout", []edit{claim2IsDeleted, paused, fourReplicas}, exits(exitRefused).without(resume)},
+		{"no deleted claim", []edit{paused, fourReplicas}, exits(exitRefused, resume)},
+	})
+}
+
+// Store 3 is dead, and needs a new store. A scale-in has left the claim of the next pod.
+func TestScaleOutOverALeftoverClaim(t *testing.T) {
+	const leftover = `
+---
+{apiVersion: v1, kind: PersistentVolumeClaim, spec: {volumeName: pv-3},
+  metadata: {name: tikv-basic-tikv-3, namespace: tidb, annotations: {` + deferDeletingAnnotation + `: "2026-05-01T02:00:00Z"}}}`
+
+	for _, isForgotten := range []bool{false, true} {
+		w := newFixture(t, basic+storePod(0, 1, 1)+storePod(1, 1, 2)+storePod(2, 2, 3)+leftover, edit{"replicas: 2", "replicas: 3"})
+		w.pd.AddStores(1, 2, 3)
+		w.pd.AddRegions(5, 1, 2, 3)
+		w.pd.Silence(3, time.Hour)
+
+		if !isForgotten {
+			w.pd.AddStores(4)
+			w.setAddress(4, "basic-tikv-3.basic-tikv-peer.tidb.svc:20160")
+			w.setState(4, cluster.Tombstone)
+		}
+
+		w.run(exitRefused, "stuck", `"replicas":4`)
+
+		w.pd.EditRegion(w.firstRegion(), func(r *cluster.Region) {
+			r.Peers = append(r.Peers, cluster.Peer{ID: 9999, StoreID: 4, Role: cluster.Learner})
+		})
+		w.expect("stuck", exits(exitRefused, "store 4 still has 1 peer", "-- orphans").without(`"replicas"`))
+	}
+}
+
+func TestUnreadNodesAreNoEvidence(t *testing.T) {
+	w := newFivePods(t)
+	w.forbid(nodes)
+	w.expect("check basic-tikv-2", exits(exitRefused, "is alive").without("stopped reporting"))
+
+	w.pd.Silence(3, 25*time.Second)
+	w.expect("stuck", exits(exitDone, "could not be read").without("no failure"))
 }
 
 func TestLostNode(t *testing.T) {

@@ -44,7 +44,7 @@ Other tasks take these steps on Kubernetes:
   Remove the last pod    Reduce the replicas. TiDB Operator 1.x removes the pod with the
                          highest number, even if another pod has the failed store.
   Cancel that            Restore the replicas, then run cancel-offline for the store.
-  Delete old data        Delete the claims of a removed pod if orphans finds no peers.
+  Delete old data        Leave that to TiDB Operator, or follow ebb kube stuck.
   Stop a store           See ebb kube check --help.
   Add or start a pod     Edit the cluster, or check the pod with kubectl describe.
   Unblock or pause PD    Use pd-ctl operator, pd-ctl scheduler or pd-ctl store limit.

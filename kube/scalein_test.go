@@ -87,7 +87,7 @@ func TestTombstoneStoreOfAMiddlePod(t *testing.T) {
 	}, {
 		name:    "with peers",
 		hasPeer: true,
-		want:    expectation{code: exitRefused, has: []string{"it still has 1 peer", "keep the volumes"}, lacks: []string{"delete"}},
+		want:    expectation{code: exitRefused, has: []string{"store 3 still has 1 peer", "keep the volumes"}, lacks: []string{"delete"}},
 	}, {
 		name:  "while the last pod is to go",
 		edits: []edit{fourReplicas},
@@ -113,7 +113,16 @@ func TestTombstoneStoreOfAMiddlePod(t *testing.T) {
 	}, {
 		name:  "unreadable log",
 		edits: []edit{pod2Crashes},
-		want:  expectation{code: exitInconclusive, lacks: []string{"delete"}},
+		want:  exits(exitInconclusive, "only if its latest start").without("delete --raw"),
+	}, {
+		name:  "TiFlash with an unreadable log",
+		edits: []edit{pod2Crashes, asTiFlash},
+		want:  exits(exitInconclusive, "-c errorlog", "only if its latest start").without("delete --raw"),
+	}, {
+		name:    "unreadable log, with peers",
+		edits:   []edit{pod2Crashes},
+		hasPeer: true,
+		want:    exits(exitInconclusive, "still has 1 peer").without("delete"),
 	}, {
 		name:  "with a copy of the claim",
 		edits: []edit{{"spec: {volumeName: pv-2}", "spec: {volumeName: pv-2}\n---\n" + copyOfClaim}},

@@ -39,7 +39,7 @@ type slot struct {
 	age   time.Duration // of the last heartbeat, by PD's clock
 	alive bool          // the last heartbeat is recent
 
-	// peersErr is why a Region may still need the data of a Tombstone store. It is nil for other stores.
+	// peersErr is why a Region may still need the data of a Tombstone store, or of leftover claims without a store.
 	peersErr error
 }
 
@@ -131,8 +131,8 @@ func (k *kube) readSlots(ctx context.Context, c *tidbCluster) (*view, error) {
 	for _, s := range v.slots {
 		s.crash = k.readCrash(ctx, s)
 
-		if s.isTombstone() && (s.intent == intentKeep || s.pod != nil) {
-			s.peersErr = v.checkNoPeers(ctx, s.pd.ID)
+		if s.isTombstone() || v.pdErr == nil && s.pd == nil && s.pod == nil && len(s.claims) > 0 {
+			s.peersErr = v.checkNoPeers(ctx, s.pd)
 		}
 	}
 
@@ -327,16 +327,21 @@ func (s *slot) findRecord(records []cluster.Store) *cluster.Store {
 	return cmp.Or(addressed, tombstone, labelled)
 }
 
-// checkNoPeers returns an error unless PD knows all Regions, and none has a peer on the store.
-func (v *view) checkNoPeers(ctx context.Context, id cluster.StoreID) error {
+// checkNoPeers returns an error unless PD knows all Regions, and none has a peer on the store. If store is nil,
+// it can be any store that has left the cluster.
+func (v *view) checkNoPeers(ctx context.Context, store *cluster.Store) error {
 	stats, err := v.pd.RegionStats(ctx)
-
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case stats.PeerCount[id] > 0:
-		return fmt.Errorf("it still has %s", humanize.CountWithNoun(stats.PeerCount[id], "peer"))
-	case stats.Regions == 0, stats.Leaders() < stats.Regions:
+	}
+
+	for id, peers := range stats.PeerCount {
+		if peers > 0 && (store == nil && v.snap.Store(id).Gone() || store != nil && store.ID == id) {
+			return fmt.Errorf("store %d still has %s", id, humanize.CountWithNoun(peers, "peer"))
+		}
+	}
+
+	if stats.Regions == 0 || stats.Leaders() < stats.Regions {
 		return errors.New("not all Regions have reported to PD")
 	}
 

@@ -194,19 +194,6 @@ func (s *slot) isContainerRestarting() bool {
 	return c != nil && (c.State.Running == nil || c.State.Running.StartedAt.After(s.pd.LastHeartbeat))
 }
 
-// lostNodeName returns the lost node of the pod or of its volume, or "".
-func (s *slot) lostNodeName() string {
-	if s.isOnLostNode() {
-		return s.pod.Spec.NodeName
-	}
-
-	if c := s.findStrandedClaim(); c != nil {
-		return strings.Join(c.hosts, ", ")
-	}
-
-	return ""
-}
-
 // schedulerMessage returns why the scheduler has found no node for the pod, or "".
 func (s *slot) schedulerMessage() string {
 	if s.pod == nil || s.pod.Spec.NodeName != "" {
@@ -419,7 +406,8 @@ func (v *view) mayLackMajority() bool {
 	}
 
 	isMinority := func(g loss.ReplicaGroup) bool { return g.Live < cluster.Majority(g.Wanted) }
-	isUncounted := v.replicas.Groups == nil && v.replicas.LackingAtMost > 0 && len(v.replicas.FailedStores) > 1
+	isTiKV := func(id cluster.StoreID) bool { return v.snap.Store(id).Engine() == cluster.TiKV }
+	isUncounted := v.replicas.Groups == nil && v.replicas.LackingAtMost > 0 && len(lists.Where(v.replicas.FailedStores, isTiKV)) > 1
 
 	return v.replicas.HasOutage() || isUncounted || slices.ContainsFunc(v.replicas.Groups, isMinority)
 }

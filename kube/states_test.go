@@ -259,10 +259,6 @@ func (in inputs) fillPod(s *slot) {
 		s.crash = &crash{container: new(corev1.ContainerStatus), logErr: errors.New("forbidden")}
 	}
 
-	if s.alive { // see readCrash
-		s.crash = nil
-	}
-
 	if status, exists := map[string]corev1.ConditionStatus{"Ready": corev1.ConditionTrue, silent: corev1.ConditionUnknown, "shut down": corev1.ConditionUnknown}[in.node]; exists {
 		s.node = &corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: status}}}}
 	}
@@ -356,9 +352,15 @@ func (in inputs) findHarm(advice string) string {
 		return "it ends a node that another store may need"
 	case has("restarts every pod") && (in.claims == "terminating" || in.cluster == "neighbor with a deleted claim"):
 		return "its rollout ends a pod with a deleted claim"
+	case has(`"paused":false`) && in.claims == "terminating" && in.pod != "absent" && in.pod != "unschedulable" && !in.mayEndPod():
+		return "it resumes TiDB Operator, which can end a pod with a deleted claim"
+	case has("then delete them", "correct the label") && (in.store != "Tombstone" || in.claims == "shared" || !in.isReadable()):
+		return "it invites the deletion of a claim that can have needed data"
+	case has("must stay powered off") && strings.Contains(in.cluster, "neighbor"):
+		return "it keeps a node off that another store may need"
 	case has("delete --raw", "taint nodes", "--wait=false") && !has("only now"):
 		return "it does not say that the commands are for now"
-	case has("replace the store") && in.cluster == "no majority":
+	case has("replace the store", "to take its Regions") && in.cluster == "no majority":
 		return "it replaces a store that Regions may need"
 	}
 

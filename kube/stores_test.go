@@ -182,6 +182,8 @@ func TestStuckScaleIns(t *testing.T) {
 	three := edit{"replicas: 2", "replicas: 3"}
 	begun := edit{"annotations: {}", `annotations: {tidb.pingcap.com/scale-in-time: "` + time.Now().Format(time.RFC3339) + `"}`}
 
+	mislabelled := []edit{{`store-id: "4"`, `store-id: ""`}, {"phase: Running", `conditions: [{type: Ready, status: "True"}]`}}
+
 	manifest := basic + storePod(0, 1, 1) + storePod(1, 1, 2) + storePod(2, 1, 4) + event
 
 	withStore4 := func(state cluster.StoreState) func(*fixture, testCase) {
@@ -208,13 +210,17 @@ func TestStuckScaleIns(t *testing.T) {
 
 	runCases(t, manifest, "stuck", withStore4(cluster.Tombstone), []testCase{
 		{"Tombstone", nil, exits(exitDone, "TiDB Operator is removing pod/basic-tikv-2")},
-		{"Tombstone without a label", []edit{{`store-id: "4"`, `store-id: ""`}, {"phase: Running", `conditions: [{type: Ready, status: "True"}]`}},
-			exits(exitRefused, "store-id=4 --overwrite")},
+		{"Tombstone without a label, while PD knows no Regions", mislabelled, exits(exitRefused, "keep the volumes").without("--overwrite")},
 		{"Tombstone that was not asked for", []edit{three},
 			exits(exitRefused, "the spec keeps pod/basic-tikv-2", "keep the volumes").without("kubectl")},
 		{"Tombstone and a new pod of its name", []edit{three, {"Running", "Pending"}, {"2020-01-01", "2100-01-01"}},
 			exits(exitDone, "has not registered a new store").without("kubectl")},
 	})
+
+	w := newFixture(t, manifest, mislabelled...)
+	withStore4(cluster.Tombstone)(w, testCase{})
+	w.pd.AddRegions(10, 1, 2, 7)
+	w.run(exitRefused, "stuck", "store-id=4 --overwrite")
 }
 
 // TiDB Operator 2 has an object for each store, and different labels.

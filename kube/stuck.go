@@ -105,8 +105,9 @@ func (k *kube) explainCluster(ctx context.Context, c *tidbCluster, replicas map[
 	case v.specErr != nil:
 		return nil, v.specErr
 	case v.hasPausedScaleIn && v.nextRemoval() == nil: // no slot shows it
-		found = append(found, newFinding(c).conclude(stuck, "The scale-in of %s has not started, because the cluster is paused.", c.Name).
-			advise("resume TiDB Operator", k.resumeCommand(c)))
+		e := &explainer{finding: newFinding(c), kube: k, slot: &slot{view: v}, view: v, cluster: c}
+		e.adviseResuming()
+		found = append(found, e.conclude(stuck, "The scale-in of %s has not started, because the cluster is paused.", c.Name))
 	}
 
 	k.diagnose(ctx, v, pdclient.Sleep)

@@ -181,6 +181,9 @@ func TestBadRollout(t *testing.T) {
 		must(t, "kubectl delete -n managed pod "+pod)
 		waitForFinding(t, "crashing", "stuck")
 
+		// The guard waits until the last heartbeat is no longer recent.
+		wait(t, "(ebb kube stuck -n managed || true) | grep 'patch pod'")
+
 		patch := command(t, ebb(t, 3, "stuck -n managed").out, "kubectl", "patch pod")
 		t.Logf("$ %s", patch)
 		must(t, patch)
