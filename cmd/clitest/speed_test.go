@@ -55,7 +55,7 @@ func TestAutoSpeedReadsLatencyThatPDLacks(t *testing.T) {
 	r, highest := newSlowRebuild(t)
 	r.withConstantLatency()
 	r.serveStatusPorts("100MiB")
-	r.complete(rebuildCommand + " --speed auto")
+	r.run(rebuildCommand+" --speed auto", true, "Measuring write latency")
 
 	if *highest < 60 {
 		t.Errorf("the highest limit was %g, want at least 60", *highest)

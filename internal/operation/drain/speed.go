@@ -271,7 +271,7 @@ func (t *Tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State
 	before := t.pace.Speed()
 	observation := t.scope.Measure(t.baseline, latest, before)
 
-	if t.wish == nil && observation.Unknown == "" {
+	if observation.Unknown == "" {
 		p.Session.Env.ProgressOnce("measuring write latency for about a minute before raising the speed")
 	}
 
