@@ -219,7 +219,7 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 		},
 		{
 			name:    "its process still runs",
-			setup:   func(*fixture) {},
+			setup:   func(f *fixture) { f.Unit["MainPID"] = "7" },
 			outcome: done,
 			changes: "mask, " + forced,
 			output:  "is still running on 10.0.0.4:22, although",
