@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -92,10 +91,7 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Rec
 	}
 
 	if err := limits.CheckSupported(r.Session().Snap); err != nil && len(o.to) > 0 {
-		withoutTo := replaceFlags(withoutDigest(env.Args), []string{"--to="})
-
-		return failure.Refused.Wrap(fmt.Errorf("scale-in: cannot use --to: %w", err),
-			"to let PD choose the target stores: %v", advice.Run(env.formatCommand(withoutTo)))
+		return failure.Refused.Wrap(fmt.Errorf("scale-in: cannot use --to: %w", err), "omit --to; PD then chooses the target stores")
 	}
 
 	runtime := scalein.Runtime{Timeout: o.timeout, Interval: o.interval, Confirmed: confirmed}

@@ -343,6 +343,9 @@ func checkProcesses(a *analyzer) {
 			f.Summary += humanize.Inflect(len(stores), needNotStart)
 			f.Remediation = advice.Advice{}
 
+		case allSurvive && process.IsDamaged() && a.Restored:
+			f.Remediation = a.recommendRemoval(stores)
+
 		case allSurvive && process.IsDamaged():
 			f.withEvidence("every Region has a live majority without it, so its data is not needed").
 				withAdvice(a.recommend(advice.ScaleIn, stores, advice.ThenPrune))

@@ -114,8 +114,8 @@ func (c *canceller) find(ctx context.Context, sess *session.Session, names []str
 }
 
 // adviseReuse returns how the host of a removed store gets a new store.
-func adviseReuse(sess *session.Session) advice.Advice {
-	return advice.Tiup(sess.ClusterArgs,
+func adviseReuse(clusterArgs advice.ClusterArgs) advice.Advice {
+	return advice.Tiup(clusterArgs,
 		advice.Text("to reuse the host, prune the store with -N if it still has files there, and then run tiup cluster scale-out"))
 }
 
@@ -148,7 +148,7 @@ func (c *canceller) reportLate(ctx context.Context, r *reconcile.Reconciler) err
 		r.NoteUnreached(s.Spec(job.Cancelled), errs[len(errs)-1])
 	}
 
-	return failure.Partial.Wrap(errors.Join(errs...), "%v", adviseReuse(r.Session()))
+	return failure.Partial.Wrap(errors.Join(errs...), "%v", adviseReuse(r.Session().ClusterArgs))
 }
 
 // unstoredError names the jobs that may continue.
@@ -380,7 +380,7 @@ func describeLate(sess *session.Session, s reconcile.Store, refuses bool) findin
 
 	if refuses {
 		f.Result = finding.Problem
-		f.Remediation = adviseReuse(sess)
+		f.Remediation = adviseReuse(sess.ClusterArgs)
 	}
 
 	return f

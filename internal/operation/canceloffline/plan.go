@@ -77,8 +77,7 @@ func (p *planner) checkCancellable(s *cluster.Store, early cluster.EarlyTombston
 		f.Remediation = advice.Text(early.Advice())
 	case s.State == cluster.Tombstone:
 		f.Summary = s.String() + " is Tombstone and cannot be set Up again"
-		f.Remediation = p.Request.AdviseOnTombstone(s.ID, advice.Tiup(p.Request.ClusterArgs,
-			advice.New("to reuse the host: %v, then tiup cluster scale-out", advice.Prune.On(p.Request.ClusterArgs, s.ID))))
+		f.Remediation = p.Request.AdviseOnTombstone(s.ID, adviseReuse(p.Request.ClusterArgs))
 		if !read {
 			f.Remediation = advice.New("keep its data; %v shows whether Regions still have a peer on it",
 				advice.Diagnose.On(p.Request.ClusterArgs))

@@ -214,6 +214,8 @@ func (w *watcher) conclude(ctx context.Context, refusal error) error {
 	}
 
 	switch interrupted, queued := w.findQueued(jobview.Interrupted); {
+	case failure.KindOf(err) == failure.Refused && sess.RestoreNotes() != nil: // PD may not know of a scale-in yet
+		err = failure.InProgress.New("watch: PD was restored, and no scale-in runs until it is resumed", "")
 	case len(w.names) == 0 && interrupted != nil && failure.KindOf(err) != failure.Refused:
 		err = failure.InProgress.New(fmt.Sprintf("watch: job %s was interrupted before it took %s offline", interrupted.ID, &queued.StoreSpec),
 			"%v", interrupted.NextStep)
