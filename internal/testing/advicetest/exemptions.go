@@ -56,10 +56,11 @@ var exemptions = []exemption{
 
 // The reasons why the simulation does not compare a statement with its world.
 const (
-	ForgottenStore = "a restored PD lacks a store that has peers, so nobody can tell whether they vote"
-	AwaitsPDResume = "watch shows no stores until ebb pd resume, because PD's state is not reliable"
-	CountOfPlan    = "a refused plan has counted the Regions before it waited for a host"
-	FilesDeleted   = "another command has deleted the files since this one left them"
+	ForgottenStore  = "a restored PD lacks a store that has peers, so nobody can tell whether they vote"
+	AwaitsPDResume  = "watch shows no stores until ebb pd resume, because PD's state is not reliable"
+	CountOfPlan     = "a refused plan has counted the Regions before it waited for a host"
+	FilesDeleted    = "another command has deleted the files since this one left them"
+	FilesIncomplete = "the command also says that another one had started to delete the files"
 )
 
 func matches(pattern string) *regexp.Regexp { return regexp.MustCompile(pattern) }

@@ -105,6 +105,10 @@ func (o *oracle) checkExit(p *process) {
 	o.checkCancellationIsReal(p)
 	o.checkLimitsAtExit(p)
 
+	if p.exitCode == 3 && !p.audit.hasChanged { // it has slept only for a check, and a refused job is not kept
+		p.audit.hasActed = false
+	}
+
 	if p.exitCode != 0 || p.line.has("--dry-run") || w.otherPD != nil && !o.isSwapVisible(p) {
 		return
 	}

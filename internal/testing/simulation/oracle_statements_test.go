@@ -366,7 +366,10 @@ var claims = []claim{
 				c.isExempt(slices.ContainsFunc(c.oracle.approvalsOf(id), deletesLater), advicetest.FilesDeleted)
 		})},
 	{"a directory has the old data", regexp.MustCompile(`(?:was moved to|rm -rf[^/\n]*|Kept on \S+\n +) ?(/srv/[\w/.-]*\d)`),
-		func(c claimContext, dir string) bool { return c.hasFiles(dir) }},
+		func(c claimContext, dir string) bool {
+			admitsLoss := strings.Contains(c.process.output(), "they may be incomplete")
+			return c.hasFiles(dir) || c.isExempt(admitsLoss, advicetest.FilesIncomplete)
+		}},
 	{"no scale-in is running", regexp.MustCompile(`[Nn]o scale-in is running()[."]`),
 		func(c claimContext, _ string) bool { return !slices.ContainsFunc(c.storeIDs, c.now.isOffline) }},
 	{"nothing was changed", regexp.MustCompile(`[Nn]othing was changed()`),

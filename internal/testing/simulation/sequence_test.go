@@ -36,6 +36,10 @@ const (
 // knownSequences have found a defect, or reach a state that a rule of the oracle needs.
 // They are part of every selection.
 var knownSequences = []string{
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --yes; 3 minutes pass; a removed host rejoins; bob: ebb cancel-offline -N 5 --yes",
+	"PD 26.3; scripts use JSON; store 3 dies; bob: ebb scale-in -N 1 --to 4 --prune --yes",
+	"PD 8.5; scripts use JSON; bob: ebb scale-in -N 2 --wait --yes; bob: ebb pd backup; PD loses its data; bob: ebb pd restore --yes",
+	"PD 26.3; bob: ebb pd backup; PD loses its data; bob: ebb pd restore --yes; the files of store 4 are damaged",
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --speed max --yes; the clocks are 10 minutes off; " +
 		"the disk of store 3 fills up; alice: ebb resume -N 5 --yes; 3 minutes pass; alice: ebb resume -N 5 --yes",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; store 4 dies; bob: ebb force-remove -N 4 --accept-risk unfenced --cluster-id $ID --yes; " +
