@@ -123,6 +123,13 @@ func TestRebuildPlanBeginsWithReason(t *testing.T) {
 	r.run(rebuildCommand+` --dry-run --jq first(.plan.findings[]?|select(.result=="warning")).summary`, true, "its data is damaged")
 }
 
+func TestScaleInPlanBeginsWithReason(t *testing.T) {
+	r := newRebuild(t)
+	r.addStore(5, "127.9.8.5", 20160)
+	r.showUnit(crashLoop)
+	r.run(`scale-in -N 4 --dry-run --jq first(.plan.findings[]?|select(.result=="warning")).summary`, true, "its data is damaged")
+}
+
 // A real TiKV can exit before it has written its FATAL line. Its data can then be intact.
 func TestDiagnoseOffersNoRebuildWithoutEvidence(t *testing.T) {
 	r := newRebuild(t)

@@ -10,6 +10,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/engine/job"
@@ -151,7 +152,11 @@ func ScaleIn(b *preflight.Builder, report *diagnose.Report, extra ...finding.Fin
 	}
 
 	r.Findings = append(r.Findings, p.CheckComputeNodes()...)
-	r.Findings = append(r.Findings, report.PreflightChecks()...)
+
+	// The plan begins with the reason why a store fails.
+	isFailure := func(f finding.Finding) bool { return f.Name == liveness.ProcessFailure && f.Result == finding.Warning }
+	diagnosed := report.PreflightChecks()
+	r.Findings = slices.Concat(lists.Where(diagnosed, isFailure), r.Findings, lists.Without(diagnosed, isFailure))
 
 	if forecast := report.Forecast; forecast != nil {
 		r.Findings = append(r.Findings, p.checkTolerance(report)...)
