@@ -120,14 +120,14 @@ func TestRebuildOnlyWarnsAfterMark(t *testing.T) {
 func TestRebuildPlanBeginsWithReason(t *testing.T) {
 	r := newRebuild(t)
 	r.showUnit(crashLoop)
-	r.run(rebuildCommand+` --dry-run --jq first(.plan.findings[]?|select(.result=="warning")).summary`, true, "its data is damaged")
+	r.run(rebuildCommand+` --dry-run --jq "first="+first(.plan.findings[]?|select(.result=="warning")).name`, true, "first=process-failure")
 }
 
 func TestScaleInPlanBeginsWithReason(t *testing.T) {
 	r := newRebuild(t)
 	r.addStore(5, "127.9.8.5", 20160)
 	r.showUnit(crashLoop)
-	r.run(`scale-in -N 4 --dry-run --jq first(.plan.findings[]?|select(.result=="warning")).summary`, true, "its data is damaged")
+	r.run(`scale-in -N 4 --dry-run --jq "first="+first(.plan.findings[]?|select(.result=="warning")).name`, true, "first=process-failure")
 }
 
 // A real TiKV can exit before it has written its FATAL line. Its data can then be intact.
