@@ -150,7 +150,7 @@ func (sess *Session) probeStatusPort(connecting, responding context.Context, add
 	switch state := sess.ProbePort(connecting, address); {
 	case state == host.PortClosed:
 		return cluster.No
-	case state == host.PortOpen && sess.Status.IsResponding(responding, sess.withManageHost(sess.Env.Dial), address):
+	case state == host.PortOpen && sess.ProbeClient().IsResponding(responding, address):
 		return cluster.Yes
 	}
 

@@ -62,11 +62,7 @@ func (c Client) getJSON(ctx context.Context, address, path string, v any) error 
 }
 
 // IsResponding reports whether the store at a status address responds to GET /status (TiKV 4.0 to master).
-// It connects with dial.
-func (c Client) IsResponding(
-	ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), address string,
-) bool {
-	c.Dial = dial
+func (c Client) IsResponding(ctx context.Context, address string) bool {
 	return c.get(ctx, address, "/status", func(io.Reader) error { return nil }) == nil
 }
 
