@@ -9,12 +9,8 @@ import (
 // The only store of a zone has damaged files, and a separate Raft directory. The operator runs what ebb prints.
 func TestRebuildDamagedStore(t *testing.T) {
 	c := startScenario(t)
-	old := c.storeIn("z3")
-
-	h := c.newHost()
-	h.run("mkdir -p -m 777 /nvme/raft")
-	damaged := h.addStore("z3", "raft-engine.dir: /nvme/raft")
-	old.prune()
+	damaged := c.replaceWithSeparateRaftDir("z3")
+	h := damaged.host
 
 	h.crash(tikvUnit)
 	h.run("printf damaged >" + tikvData + " && systemctl start " + tikvUnit)

@@ -139,17 +139,25 @@ func TestFixBeforeReplacing(t *testing.T) {
 	}
 }
 
+// replaceWithSeparateRaftDir replaces the store of a zone with one on a new host, whose Raft log is in /nvme/raft.
+func (c *cluster) replaceWithSeparateRaftDir(zone string) store {
+	c.t.Helper()
+
+	old, h := c.storeIn(zone), c.newHost()
+	h.run("mkdir -p -m 777 /nvme/raft")
+	s := h.addStore(zone, "raft-engine.dir: /nvme/raft")
+	old.prune()
+
+	return s
+}
+
 // A rebuild destroys no store whose successor could not start, and refuses none that would work.
 func TestRebuildChecksStart(t *testing.T) {
 	const oldWAL = "/db/20481533.log"
 
 	c := startScenario(t)
-	old := c.storeIn("z3")
-
-	h := c.newHost()
-	h.run("mkdir -p -m 777 /nvme/raft")
-	s := h.addStore("z3", "raft-engine.dir: /nvme/raft")
-	old.prune()
+	s := c.replaceWithSeparateRaftDir("z3")
+	h := s.host
 
 	rebuild := fmt.Sprintf("ebb force-remove lab -N %d --rebuild --yes --cluster-id %d", s.id, c.id)
 	expectRefusal := func(reason string) {
